@@ -140,7 +140,7 @@ func repeatable(original *http.Request) (*http.Request, []byte, error) {
 	isInMemory := request.GetBody != nil || strings.Contains(kind, "json")
 	if !isInMemory || request.ContentLength <= 0 || request.ContentLength > requestBytesMax {
 		var start []byte
-		if strings.HasPrefix(strings.ToLower(kind), "multipart/form-data") && provider.TakesMedia(request.URL.Path) {
+		if strings.HasPrefix(strings.ToLower(kind), "multipart/form-data") && provider.TakesMedia.MatchString(request.URL.Path) {
 			start, request.Body = readAhead(request.Context(), request.Body)
 		}
 		return &request, start, nil

@@ -13,9 +13,6 @@ type choices struct {
 func (c *choices) open() { c.index, c.hasStopped = 0, false }
 
 func (c *choices) close() {
-	if c.seen == nil {
-		c.seen = map[uint64]bool{}
-	}
 	if len(c.seen) <= choicesMax {
 		c.seen[c.index] = c.seen[c.index] || c.hasStopped
 	}

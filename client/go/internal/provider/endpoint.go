@@ -1,10 +1,13 @@
 package provider
 
 import (
+	"cmp"
 	"net/url"
 	"regexp"
 	"slices"
 	"strings"
+
+	"weir.invalid/weir/internal/wire"
 )
 
 // fits reports whether a host matches one of the patterns in common.go.
@@ -30,32 +33,13 @@ func countsReservations(provider string) bool {
 	return provider == "azure" || slices.ContainsFunc(azureHosts, func(it string) bool { return fits(provider, it) })
 }
 
-// work is what a request asks a model to do.
-type work int
-
-const (
-	workUnknown work = iota
-	workGenerates
-	workReads  // as for embeddings
-	workCounts // tokens, under other limits than the model's
-)
-
-func workOf(path string) work {
-	path = strings.TrimRight(path, "/")
+// The paths at which a model writes an answer, only reads, as for embeddings, or only counts tokens, which other limits govern.
+var (
+	pathGenerates = regexp.MustCompile(`[/:](completions|responses)/*$`)
+	pathReads     = regexp.MustCompile(`[/:](embed|embeddings|embedContent|batchEmbedContents|moderations|ocr|rerank|speech|generations)/*$`)
 	// Vertex AI counts for Anthropic's models as if that were a model.
-	if strings.HasSuffix(path, "/count-tokens:rawPredict") {
-		return workCounts
-	}
-	switch path[strings.LastIndexAny(path, "/:")+1:] {
-	case "completions", "responses":
-		return workGenerates
-	case "embeddings", "embed", "embedContent", "batchEmbedContents", "moderations", "ocr", "rerank", "speech", "generations":
-		return workReads
-	case "count_tokens", "count-tokens", "countTokens", "input_tokens", "tokenize":
-		return workCounts
-	}
-	return workUnknown
-}
+	pathCounts = regexp.MustCompile(`[/:](count_tokens|count-tokens|countTokens|input_tokens|tokenize|count-tokens:rawPredict)/*$`)
+)
 
 // underAPI matches the paths whose last segment follows the root of a model's API. Any service may have a path "/responses".
 var underAPI = regexp.MustCompile(`/(v1(/audio|/images)?|chat|openai)/[^/]+/*$`)
@@ -64,17 +48,13 @@ var underAPI = regexp.MustCompile(`/(v1(/audio|/images)?|chat|openai)/[^/]+/*$`)
 func ServesModels(host, path string) bool {
 	profile := providerOf(host)
 	_, namesModel := modelInPath(path)
-	return (profile != host && profile != "github") || namesModel || (workOf(path) != workUnknown && underAPI.MatchString(path))
-}
-
-// isAboutStoredAnswer reports whether a path cancels, polls or changes an earlier call, whose usage its response repeats.
-func isAboutStoredAnswer(path string) bool {
-	parent, last, ok := cutLast(strings.TrimRight(path, "/"), "/")
-	method := last[strings.LastIndexByte(last, ':')+1:]
-	return ok && (method == "cancel" || method == "fetchPredictOperation" || strings.HasSuffix(parent, "/chat/completions"))
+	isWork := pathGenerates.MatchString(path) || pathReads.MatchString(path) || pathCounts.MatchString(path)
+	return (profile != host && profile != "github") || namesModel || (isWork && underAPI.MatchString(path))
 }
 
 var (
+	// aboutStoredAnswer matches the paths that cancel, poll or change an earlier call, whose usage their response repeats.
+	aboutStoredAnswer = regexp.MustCompile(`([/:](cancel|fetchPredictOperation)|/chat/completions/[^/]+)/*$`)
 	// stores matches the paths that only store or change something.
 	stores = regexp.MustCompile(`/(files|uploads|file_batches|vector_stores|containers|assistants|threads(/.*/messages)?)/*$|/uploads/`)
 	// opensSession matches the paths at which a GET opens a WebSocket to a model.
@@ -86,7 +66,7 @@ var (
 func generatesNothing(method, path string) bool {
 	fetches := slices.Contains([]string{"", "GET", "HEAD", "DELETE"}, strings.ToUpper(method))
 	return !opensSession.MatchString(path) &&
-		(fetches || stores.MatchString(path) || isAboutStoredAnswer(path) || workOf(path) == workCounts)
+		(fetches || stores.MatchString(path) || aboutStoredAnswer.MatchString(path) || pathCounts.MatchString(path))
 }
 
 // startsJob matches the paths of Gemini, Vertex AI and Bedrock that start work which ends later. Other providers say so in
@@ -99,30 +79,29 @@ var (
 	regionalVertex = regexp.MustCompile(`(?i)(-aiplatform|^aiplatform\..*\.rep)\.googleapis\.com$`)
 )
 
-// isRegional reports whether an endpoint of OpenAI or Vertex AI keeps a call in one region, which may cost more. Gemini 2 costs
-// the same everywhere.
-func isRegional(host, path string) bool {
-	return (regionalVertex.MatchString(host) && !strings.Contains(path, "/models/gemini-2.")) ||
+// tierAt returns a response's service tier with what its endpoint adds. The Decisions API has prices of its own, and so have the
+// endpoints of OpenAI and Vertex AI that keep a call in one region. Gemini 2 costs the same everywhere.
+func tierAt(host, path, tier string) string {
+	if strings.HasSuffix(strings.TrimRight(path, "/"), "/decisions") {
+		tier = "decisions"
+	}
+	isRegional := (regionalVertex.MatchString(host) && !strings.Contains(path, "/models/gemini-2.")) ||
 		(regionalOpenAI.MatchString(host) && !strings.EqualFold(host, "mtls.api.openai.com"))
+	if both := cmp.Or(tier, "standard") + "+regional"; isRegional && len(both) <= wire.NameBytesMax {
+		return both
+	}
+	return tier
 }
 
-// makesDecisions reports whether a path is that of the Decisions API, which has prices of its own.
-func makesDecisions(path string) bool {
-	return strings.HasSuffix(strings.TrimRight(path, "/"), "/decisions")
-}
-
-// TakesMedia reports whether a path takes sound or images for a model, which come in a form. Other forms may be uploads of any size.
-func TakesMedia(path string) bool {
-	parts := []string{"/audio/", "/images/", "/videos", "/speech-to-text"}
-	return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(path, part) })
-}
+// TakesMedia matches the paths that take sound or images for a model, which come in a form. Other forms may be uploads of any size.
+var TakesMedia = regexp.MustCompile(`/(audio/|images/|videos|speech-to-text)`)
 
 // modelInURL returns the model in the path, or in the query of a path that is known to name it there.
 func modelInURL(path, query string) (string, bool) {
 	if model, ok := modelInPath(path); ok && !strings.HasSuffix(path, ":fetchPredictOperation") {
 		return model, true
 	}
-	if TakesMedia(path) || strings.HasSuffix(path, "/listen") || strings.HasSuffix(path, "/speak") {
+	if TakesMedia.MatchString(path) || strings.HasSuffix(path, "/listen") || strings.HasSuffix(path, "/speak") {
 		for parameter := range strings.SplitSeq(query, "&") {
 			if model, ok := strings.CutPrefix(parameter, "model="); ok {
 				return decoded(model), true
@@ -132,29 +111,21 @@ func modelInURL(path, query string) (string, bool) {
 	return "", false
 }
 
-// modelInPath returns the model in a path of Azure, Gemini, Bedrock or Cloudflare.
+// modelPaths has the paths of Azure, Gemini, Bedrock and Cloudflare that name a model.
+var modelPaths = []*regexp.Regexp{
+	regexp.MustCompile(`/openai/deployments/([^/]*)/`),
+	regexp.MustCompile(`^.*/(?:models|tunedModels)/(.*):[^:]*(?:Contents?|[Pp]redict[^:]*)$`),
+	regexp.MustCompile(`/model/(.*)/(?:converse|invoke)[^/]*$`),
+	regexp.MustCompile(`/ai/run/(.*)`),
+}
+
 func modelInPath(path string) (string, bool) {
-	if _, rest, ok := strings.Cut(path, "/openai/deployments/"); ok {
-		if model, _, ok := strings.Cut(rest, "/"); ok {
-			return decoded(model), true
+	for _, it := range modelPaths {
+		if found := it.FindStringSubmatch(path); found != nil {
+			return decoded(found[1]), true
 		}
 	}
-	_, rest, ok := cutLast(path, "/models/")
-	if !ok {
-		_, rest, _ = strings.Cut(path, "/tunedModels/")
-	}
-	model, method, _ := cutLast(rest, ":")
-	if strings.HasSuffix(method, "Content") || strings.HasSuffix(method, "Contents") ||
-		strings.Contains(strings.ToLower(method), "predict") {
-		return decoded(model), true
-	}
-	_, rest, _ = strings.Cut(path, "/model/")
-	model, method, _ = cutLast(rest, "/")
-	if strings.HasPrefix(method, "converse") || strings.HasPrefix(method, "invoke") {
-		return decoded(model), true
-	}
-	_, model, ok = strings.Cut(path, "/ai/run/")
-	return decoded(model), ok
+	return "", false
 }
 
 // githubResourceOf names the resource that a path belongs to, unless that is the core one. Each has its own limit.
@@ -178,12 +149,4 @@ func decoded(text string) string {
 		return plain
 	}
 	return text
-}
-
-func cutLast(text, separator string) (before, after string, found bool) {
-	at := strings.LastIndex(text, separator)
-	if at < 0 {
-		return text, "", false
-	}
-	return text[:at], text[at+len(separator):], true
 }

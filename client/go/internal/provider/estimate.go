@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"strings"
 	"unicode"
-	"unicode/utf8"
 
 	"weir.invalid/weir/internal/wire"
 )
@@ -31,17 +30,17 @@ func EstimateOf(method, host, path string, body []byte) Estimate {
 		estimate.label("model", githubResourceOf(path))
 		return estimate
 	}
-	if workOf(path) == workCounts {
+	if pathCounts.MatchString(path) {
 		estimate.GeneratesNothing = true
 		return estimate
 	}
 	model, isInPath := modelInURL(path, query)
 	request := readRequest(body)
-	if request == nil && TakesMedia(path) {
+	if request == nil && TakesMedia.MatchString(path) {
 		request = readForm(body)
 	}
 	// Other APIs have fields named "model" too, and each value would get an account.
-	isForModel := request != nil && (isInPath || (request.hasPrompt && (request.hasModel || workOf(path) == workGenerates)))
+	isForModel := request != nil && (isInPath || (request.hasPrompt && (request.hasModel || pathGenerates.MatchString(path))))
 	if isForModel && !isInPath {
 		if model = request.model; provider == "gemini" {
 			model = strings.TrimPrefix(model, "models/")
@@ -66,7 +65,7 @@ func (e Estimate) addTokens(body *request, path, provider, model string) {
 	textMax := (body.textBytes + bytesPerToken - 1) / bytesPerToken
 	inputMax := min(textMax+body.tokenIDs+body.attachments*attachmentTokens, estimateTokensMax)
 	var outputMax int64
-	if workOf(path) != workReads && !strings.Contains(model, "embed") {
+	if !pathReads.MatchString(path) && !strings.Contains(model, "embed") {
 		each, answers := cmp.Or(body.outputMax, outputTokensDefault), cmp.Or(body.answers, 1)
 		outputMax = int64(min(float64(each)*float64(answers), estimateTokensMax))
 	}
@@ -108,13 +107,7 @@ func (e Estimate) label(name, text string) {
 
 // truncated cuts valid UTF-8 between two characters.
 func truncated(text string, size int) string {
-	if len(text) <= size {
-		return text
-	}
-	for size > 0 && !utf8.RuneStart(text[size]) {
-		size--
-	}
-	return text[:size]
+	return strings.ToValidUTF8(text[:min(len(text), size)], "")
 }
 
 func validText(text string) string { return strings.ToValidUTF8(text, "\ufffd") }

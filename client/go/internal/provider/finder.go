@@ -353,9 +353,6 @@ func (f *finder) text(name string, raw []byte) {
 }
 
 func (f *finder) addQuery(query string) {
-	if f.queries == nil {
-		f.queries = map[string]bool{}
-	}
 	if len(f.queries) < searchQueriesMax {
 		f.queries[query] = true
 	}

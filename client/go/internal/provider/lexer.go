@@ -37,14 +37,14 @@ type lexer struct {
 	objects    uint64 // a bit for each entered container, the innermost lowest: 1 for an object
 	skipped    uint64 // open containers that are being skipped
 	expectsKey bool
-	begun      []byte // the start of a token that began in an earlier chunk
+	begun      []byte // the start of the present token
 }
 
 func (l *lexer) feed(chunk []byte) {
 	for len(chunk) > 0 {
 		switch {
 		case l.state == inAtom:
-			chunk = l.atom(chunk)
+			chunk = l.continueToken(tokenAtom, chunk, bytes.IndexAny(chunk, ",}] \n\r\t\":{["), 0)
 		case l.state != betweenTokens:
 			chunk = l.text(chunk)
 		case l.skipped > 0:
@@ -115,56 +115,39 @@ func (l *lexer) text(chunk []byte) []byte {
 	if l.state == afterBackslash {
 		at = 1
 	}
-	for ; at < len(chunk); at++ {
-		switch chunk[at] {
-		case '\\':
+	for ; at < len(chunk) && chunk[at] != '"'; at++ {
+		if chunk[at] == '\\' {
 			at++
-		case '"':
-			l.state = betweenTokens
-			if l.skipped == 0 && l.expectsKey {
-				l.emit(tokenKey, chunk[:at])
-			} else if l.skipped == 0 {
-				l.pass(chunk[:at])
-				l.emit(tokenText, chunk[:at])
-			}
-			return chunk[at+1:]
 		}
 	}
 	if l.state = inString; at > len(chunk) {
 		l.state = afterBackslash
 	}
-	if l.skipped == 0 {
-		if l.keep(chunk); !l.expectsKey {
-			l.pass(chunk)
-		}
+	if l.expectsKey {
+		return l.continueToken(tokenKey, chunk, at, 1)
 	}
-	return nil
+	if l.skipped == 0 {
+		l.pass(chunk[:min(at, len(chunk))])
+	}
+	return l.continueToken(tokenText, chunk, at, 1)
 }
 
-func (l *lexer) atom(chunk []byte) []byte {
-	end := bytes.IndexAny(chunk, ",}] \n\r\t\":{[")
-	if end < 0 {
-		l.keep(chunk)
+// continueToken adds the chunk to the present token, up to the token's end if that is in it. It returns the rest, without so
+// many closing quotes.
+func (l *lexer) continueToken(kind tokenKind, chunk []byte, end, quotes int) []byte {
+	hasEnded := 0 <= end && end < len(chunk)
+	if !hasEnded {
+		end = len(chunk)
+	}
+	l.begun = append(l.begun, chunk[:min(end, textBytesMax-len(l.begun))]...)
+	if !hasEnded {
 		return nil
 	}
-	l.state = betweenTokens
-	l.emit(tokenAtom, chunk[:end])
-	return chunk[end:]
-}
-
-func (l *lexer) keep(part []byte) {
-	l.begun = append(l.begun, part[:min(len(part), textBytesMax-len(l.begun))]...)
-}
-
-// emit passes on the token that ends with these bytes, without a copy if it lies in one chunk.
-func (l *lexer) emit(kind tokenKind, end []byte) {
-	if len(l.begun) == 0 {
-		l.take(kind, end[:min(len(end), textBytesMax)])
-		return
+	if l.skipped == 0 {
+		l.take(kind, l.begun)
 	}
-	l.keep(end)
-	l.take(kind, l.begun)
-	l.begun = l.begun[:0]
+	l.state, l.begun = betweenTokens, l.begun[:0]
+	return chunk[end+quotes:]
 }
 
 // unescaped returns the text of a JSON string, which may have been cut inside an escape.

@@ -30,18 +30,13 @@ func VerdictOf(r *wire.Response) (verdict string, retryIn time.Duration) {
 }
 
 func retryAfter(headers map[string]string) (time.Duration, bool) {
-	number := func(name string, unit time.Duration) (time.Duration, bool) {
-		units, err := strconv.ParseFloat(headers[name], 64)
-		if err != nil || !(units >= 0) {
-			return 0, false
+	for _, it := range []struct {
+		name string
+		unit time.Duration
+	}{{"retry-after-ms", time.Millisecond}, {"retry-after", time.Second}} {
+		if units, err := strconv.ParseFloat(headers[it.name], 64); err == nil && units >= 0 {
+			return time.Duration(min(units*float64(it.unit), float64(wire.DurationMax))), true
 		}
-		return time.Duration(min(units*float64(unit), float64(wire.DurationMax))), true
-	}
-	if wait, ok := number("retry-after-ms", time.Millisecond); ok {
-		return wait, true
-	}
-	if wait, ok := number("retry-after", time.Second); ok {
-		return wait, true
 	}
 	until, untilErr := http.ParseTime(headers["retry-after"])
 	now, nowErr := http.ParseTime(headers["date"])

@@ -1,6 +1,7 @@
 package provider
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"unicode"
@@ -22,6 +23,8 @@ var (
 	// Parts of the names of headers about limits.
 	headerParts   = []string{"ratelimit", "rate-limit", "retry-after", "call-limit", "errortype"}
 	noPunctuation = strings.NewReplacer("_", "", "-", "", "@", "")
+	// The marks that end a quotation, where they differ from those that begin it.
+	closings = map[rune]rune{'{': '}', '[': ']', '“': '”'}
 )
 
 func isAboutLimits(lowerHeader string) bool {
@@ -61,19 +64,11 @@ func redacted(text string, keepsQuotes, isCut bool) string {
 	if keepsQuotes || at == len(text) {
 		return withoutKeys(text)
 	}
-	closing, _ := utf8.DecodeRuneInString(text[at:])
-	switch closing {
-	case '{':
-		closing = '}'
-	case '[':
-		closing = ']'
-	case '“':
-		closing = '”'
-	}
+	opening, size := utf8.DecodeRuneInString(text[at:])
+	closing, inside, after := string(cmp.Or(closings[opening], opening)), text[at+size:], ""
 	// Up to the last mark, since what is quoted may have marks of its own.
-	inside, after, _ := cutLast(text[at:], string(closing))
-	if isCut || inside == "" {
-		after = ""
+	if end := strings.LastIndex(inside, closing); end >= 0 && !isCut {
+		after = inside[end+len(closing):]
 	}
 	return withoutKeys(text[:at] + removed + after[:firstQuote(after)])
 }

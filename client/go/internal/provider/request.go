@@ -117,45 +117,31 @@ func (r *requestReader) field() {
 		if r.topKey, r.uncachedFrom = r.key, -1; string(r.key) == "messages" {
 			r.uncachedFrom = r.textRead()
 		}
-		r.topField()
+		r.setting(string(r.key))
 	case 2:
-		r.setting()
+		r.setting(string(r.topKey[:min(len(r.topKey), fieldNameBytesMax)]) + "." + string(r.key))
 	}
 }
 
-func (r *requestReader) topField() {
-	switch string(r.key) {
+// setting takes the path of a field in the first two levels.
+func (r *requestReader) setting(path string) {
+	switch path {
 	case "messages", "input", "prompt", "contents", "inputs", "texts", "documents", "message", "document":
 		r.hasPrompt = true
 	case "previous_response_id", "conversation", "input_type":
 		// The prompt is stored at OpenAI, or consists of images for Cohere's embeddings.
 		r.hasPrompt = true
-	case "max_tokens", "max_completion_tokens", "max_output_tokens":
+	case "max_tokens", "max_completion_tokens", "max_output_tokens", "inferenceConfig.maxTokens",
+		"generationConfig.maxOutputTokens", "generationConfig.max_output_tokens",
+		"generation_config.maxOutputTokens", "generation_config.max_output_tokens":
 		r.outputMax = max(r.outputMax, count(r.rest))
+	case "n", "generationConfig.candidateCount", "generationConfig.candidate_count",
+		"generation_config.candidateCount", "generation_config.candidate_count":
+		r.answers = count(r.rest)
 	case "stream":
 		r.isStream = r.valueBegins("true")
-	case "n":
-		r.answers = count(r.rest)
-	}
-}
-
-func (r *requestReader) setting() {
-	switch string(r.topKey) {
-	case "generationConfig", "generation_config":
-		switch string(r.key) {
-		case "maxOutputTokens", "max_output_tokens":
-			r.outputMax = max(r.outputMax, count(r.rest))
-		case "candidateCount", "candidate_count":
-			r.answers = count(r.rest)
-		}
-	case "inferenceConfig":
-		if string(r.key) == "maxTokens" {
-			r.outputMax = max(r.outputMax, count(r.rest))
-		}
-	case "stream_options":
-		if string(r.key) == "include_usage" {
-			r.includesUsage = r.valueBegins("true")
-		}
+	case "stream_options.include_usage":
+		r.includesUsage = r.valueBegins("true")
 	}
 }
 

@@ -1,7 +1,6 @@
 package provider
 
 import (
-	"cmp"
 	"compress/gzip"
 	"compress/zlib"
 	"io"
@@ -22,8 +21,7 @@ type Response struct {
 	// For a compressed body: the way to the goroutine that decodes it, since the decoders can only pull, and its end.
 	compressed *io.PipeWriter
 	decoded    chan struct{}
-	// What the request's endpoint says about the call's prices.
-	decides, isRegional bool
+	host, path string // of the request's endpoint
 }
 
 // NewResponse begins with the request's method and path, and the time from sending it until the headers came.
@@ -34,7 +32,7 @@ func NewResponse(method, path string, status int, header http.Header, after time
 		ServiceTier: tierOf(header),
 	}}
 	// The usage or the error in a stored answer is that of another call.
-	isStored := method == "" || strings.EqualFold(method, http.MethodGet) || isAboutStoredAnswer(path)
+	isStored := method == "" || strings.EqualFold(method, http.MethodGet) || aboutStoredAnswer.MatchString(path)
 	if status < 400 && isStored {
 		maps.DeleteFunc(r.parts.Headers, func(name, _ string) bool { return countsTokens(name) })
 		return r
@@ -60,9 +58,7 @@ func (r *Response) ExpectAnswers(count int64) {
 }
 
 // AtEndpoint gives the request's host, without a port, and its path. The service tier then names the prices that these imply.
-func (r *Response) AtEndpoint(host, path string) {
-	r.decides, r.isRegional = makesDecisions(path), isRegional(host, path)
-}
+func (r *Response) AtEndpoint(host, path string) { r.host, r.path = host, path }
 
 var decoders = map[string]func(io.Reader) (io.Reader, error){
 	"":         nil,
@@ -109,15 +105,9 @@ func (r *Response) Finish(hasEnded bool) *wire.Response {
 		<-r.decoded
 	}
 	parts := r.parts
-	if r.body == nil {
-		return &parts
-	}
-	r.body.finish(&parts, hasEnded)
-	if r.decides {
-		parts.ServiceTier = "decisions"
-	}
-	if both := cmp.Or(parts.ServiceTier, "standard") + "+regional"; r.isRegional && len(both) <= wire.NameBytesMax {
-		parts.ServiceTier = both
+	if r.body != nil {
+		r.body.finish(&parts, hasEnded)
+		parts.ServiceTier = tierAt(r.host, r.path, parts.ServiceTier)
 	}
 	return &parts
 }
@@ -152,11 +142,9 @@ func headersOf(header http.Header) map[string]string {
 			}
 		}
 	}
-	if len(kept) > headersMax {
-		// The last by name go, so that date and retry-after outlast those that begin with x-.
-		for _, name := range slices.Sorted(maps.Keys(kept))[headersMax:] {
-			delete(kept, name)
-		}
+	// The last by name go, so that date and retry-after outlast those that begin with x-.
+	for _, name := range slices.Sorted(maps.Keys(kept))[min(len(kept), headersMax):] {
+		delete(kept, name)
 	}
 	return kept
 }

@@ -13,28 +13,18 @@ var paidTools = [...]string{"web_search", "file_search", "code_interpreter"}
 // toolCounts has the calls of each of paidTools.
 type toolCounts [len(paidTools)]int64
 
-// searchDepth says how deep a count is within an answer's output.
-type searchDepth int
-
-const (
-	inList searchDepth = iota
-	inItem
-	inAction
-	inEnvironment
-)
-
 // searches counts the searches and runs of code among the items of one output of OpenAI's Responses API. They are billed, but
 // missing from its usage object.
 type searches struct {
 	counts toolCounts
-	depth  searchDepth
+	within string // the open container: "" for the list, "item", or the item's "action" or "environment"
 	field  string // whose value comes next
 	tool   int    // the position in paidTools of the one that the open item calls, or -1
 	isFree bool   // its action is no search; opening a page and finding text in it have no fee
 }
 
 // isAtTop reports whether the next tokenClose ends the list.
-func (s *searches) isAtTop() bool { return s.depth == inList }
+func (s *searches) isAtTop() bool { return s.within == "" }
 
 // raise lifts the counts of earlier lists to those of this one, which repeats them.
 func (s *searches) raise(most *toolCounts) {
@@ -50,26 +40,24 @@ func (s *searches) take(kind tokenKind, raw []byte, noted *extras) bool {
 	switch {
 	case kind == tokenKey:
 		s.field = string(raw)
-	case kind == tokenObject && s.depth == inList:
-		s.depth, s.tool, s.isFree = inItem, -1, false
-	case kind == tokenObject && s.depth == inItem && name == "action":
-		s.depth = inAction
-	case kind == tokenObject && s.depth == inItem && name == "environment":
-		s.depth = inEnvironment
+	case kind == tokenObject && s.isAtTop():
+		s.within, s.tool, s.isFree = "item", -1, false
+	case kind == tokenObject && s.within == "item" && (name == "action" || name == "environment"):
+		s.within = name
 	case kind == tokenObject, kind == tokenArray:
 		return false
-	case kind == tokenClose && s.depth != inItem:
-		s.depth = inItem
+	case kind == tokenClose && s.within != "item":
+		s.within = "item"
 	case kind == tokenClose:
-		if s.depth = inList; s.tool >= 0 && !s.isFree {
+		if s.within = ""; s.tool >= 0 && !s.isFree {
 			s.counts[s.tool]++
 		}
-	case kind == tokenText && name == "type" && s.depth == inItem:
+	case kind == tokenText && name == "type" && s.within == "item":
 		s.tool = slices.IndexFunc(paidTools[:], func(tool string) bool { return string(raw) == tool+"_call" })
 		if item := string(raw); s.tool < 0 && strings.HasSuffix(item, "_call") && item != "function_call" {
 			noted.add(item)
 		}
-	case kind == tokenText && name == "type" && s.depth == inEnvironment:
+	case kind == tokenText && name == "type" && s.within == "environment":
 		// A shell runs at the caller, unless it is in a container.
 		if strings.HasPrefix(string(raw), "container") {
 			noted.add("container")

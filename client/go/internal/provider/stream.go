@@ -8,20 +8,11 @@ import (
 	"weir.invalid/weir/internal/wire"
 )
 
-type format int
-
-const (
-	formatUnknown format = iota
-	formatJSON
-	formatLines
-	formatFrames
-)
-
 // stream finds the JSON in a body: all of it, the data of its server-sent events, or the messages of AWS's event stream. The
 // first byte decides which, because servers and proxies often name the wrong content type.
 type stream struct {
-	format        format
-	isError       bool // by the status
+	read          func(chunk []byte) // nil until the first byte has come
+	isError       bool               // by the status
 	lexer         lexer
 	finder        finder
 	frames        frames
@@ -35,32 +26,28 @@ type stream struct {
 func newStream(status int) *stream {
 	s := &stream{isError: status >= 400}
 	// A 429 quotes the names of limits, and does not look at the prompt.
-	s.finder = finder{usage: object{}, expectsError: s.isError, keepsQuotes: status == 429}
+	s.finder = finder{usage: object{}, queries: map[string]bool{}, expectsError: s.isError, keepsQuotes: status == 429}
+	s.finder.choices.seen = map[uint64]bool{}
 	s.lexer.take, s.lexer.pass, s.frames.take = s.finder.take, s.finder.pass, s.message
 	return s
 }
 
 func (s *stream) feed(chunk []byte) {
-	for s.format == formatUnknown && len(chunk) > 0 {
+	for s.read == nil && len(chunk) > 0 {
 		switch first := chunk[0]; {
 		case strings.IndexByte(spaces+"\ufeff", first) >= 0:
 			chunk = chunk[1:]
 		case first == '{' || first == '[':
-			s.format = formatJSON
+			s.read = s.lexer.feed
 		case first == 0:
 			// A message of AWS begins with its length, which is below 2^24.
-			s.format = formatFrames
+			s.read = s.frames.feed
 		default:
-			s.format = formatLines
+			s.read = s.feedLines
 		}
 	}
-	switch s.format {
-	case formatLines:
-		s.feedLines(chunk)
-	case formatFrames:
-		s.frames.feed(chunk)
-	default:
-		s.lexer.feed(chunk)
+	if s.read != nil {
+		s.read(chunk)
 	}
 }
 

@@ -164,14 +164,7 @@ func ForReport(r *wire.Response) *wire.Response {
 		return nil
 	}
 	kept := *r
-	kept.HeadersAfter, kept.Headers = 0, nil
-	for name, value := range r.Headers {
-		if countsTokens(name) {
-			if kept.Headers == nil {
-				kept.Headers = map[string]string{}
-			}
-			kept.Headers[name] = value
-		}
-	}
+	kept.HeadersAfter, kept.Headers = 0, maps.Clone(r.Headers)
+	maps.DeleteFunc(kept.Headers, func(name, _ string) bool { return !countsTokens(name) })
 	return &kept
 }
