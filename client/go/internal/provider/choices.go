@@ -9,16 +9,11 @@ type choices struct {
 	hasStopped bool            // the open choice has said why
 }
 
-// open begins the part of a choice that one event has.
-func (c *choices) open() { c.index, c.hasStopped = 0, false }
-
 func (c *choices) close() {
 	if len(c.seen) <= choicesMax {
 		c.seen[c.index] = c.seen[c.index] || c.hasStopped
 	}
 }
-
-func (c *choices) areSeveral() bool { return len(c.seen) > 1 }
 
 // mayGoOn reports whether a choice may still bring output. That is never so in a format without choices.
 func (c *choices) mayGoOn() bool {

@@ -26,14 +26,22 @@ var (
 		image_edit.completed`)
 	// Fields that tell why a model has stopped.
 	stopReasons = setOf("finish_reason finishReason stop_reason stopReason")
-	// Objects in an event that describe the whole answer.
-	answers = setOf("message response interaction")
-	// Lists of the alternative answers to one request.
-	choiceLists = setOf("choices candidates generations")
-	// The containers from such a list to Gemini's searches. The first is a choice, which has no name.
-	toQueries = []string{"", "groundingMetadata", "webSearchQueries"}
-	// The containers from such a list to a source that is a place in Google Maps.
-	toMaps = []string{"", "groundingMetadata", "groundingChunks", "", "maps"}
+	// The roles of the containers in which a reason to stop is a tool's, and not the model's.
+	ofTools = setOf("item action environment")
+	// roles has the containers that matter apart from output, by their parent's role and their own name. The items of an array
+	// have no name, and the name of an array ends in [].
+	roles = map[string]string{
+		// Objects in an event that describe the whole answer.
+		"document.message": "answer", "document.response": "answer", "document.interaction": "answer",
+		// The alternative answers to one request.
+		"document.choices[]": "choices", "document.candidates[]": "choices", "document.generations[]": "choices", "choices.": "choice",
+		// Gemini's searches, and its sources that are places in Google Maps.
+		"choice.groundingMetadata": "grounding", "grounding.webSearchQueries[]": "queries",
+		"grounding.groundingChunks[]": "sources", "sources.": "source", "source.maps": "maps",
+		// The calls of tools in OpenAI's Responses API.
+		"document.output[]": "output", "answer.output[]": "output", "output.": "item",
+		"item.action": "action", "item.environment": "environment",
+	}
 )
 
 // level is a container that is open.
@@ -41,6 +49,7 @@ type level struct {
 	name    string
 	isArray bool
 	place   place
+	role    string // "document", one from roles, or none
 }
 
 // document has what is known of the one that is being read.
@@ -64,7 +73,7 @@ type finder struct {
 	failure            object // the last error, as a document
 	model, serviceTier string
 	outputBytes        int64
-	searchCounts       toolCounts      // the most that one event has listed, since each list repeats the earlier ones
+	searches           searches
 	queries            map[string]bool // Gemini's searches, of which Google bills each different one once
 	hasMaps            bool            // Gemini's answer rests on Google Maps, which has a fee
 	tools              object          // the last tool_usage of OpenAI's Responses API that has counted anything
@@ -87,7 +96,6 @@ type finder struct {
 	field        string // whose value comes next
 	excerpt      *excerpt
 	excerptField string
-	searches     *searches // of the list of items that is open
 }
 
 func (f *finder) take(kind tokenKind, raw []byte) bool {
@@ -98,15 +106,7 @@ func (f *finder) take(kind tokenKind, raw []byte) bool {
 		f.keepExcerpt()
 		return true
 	}
-	if f.searches != nil {
-		if kind != tokenClose || !f.searches.isAtTop() {
-			return f.searches.take(kind, raw, &f.extras)
-		}
-		f.searches.raise(&f.searchCounts)
-		f.searches = nil
-		return true
-	}
-	name, at := f.field, f.nextPlace()
+	name, at := f.field, placeOf(f.field, f.inner())
 	if f.field = ""; at == placeWhole && (kind == tokenKey || kind == tokenAtom) {
 		f.document.output.add(raw)
 	}
@@ -128,7 +128,7 @@ func (f *finder) take(kind tokenKind, raw []byte) bool {
 }
 
 func (f *finder) pass(part []byte) {
-	if f.excerpt == nil && f.nextPlace() >= placeGenerated {
+	if f.excerpt == nil && placeOf(f.field, f.inner()) >= placeGenerated {
 		f.document.output.add(part)
 	}
 }
@@ -141,7 +141,7 @@ func (f *finder) breakOff() {
 	if len(f.open) > 0 {
 		f.countOutput()
 	}
-	f.excerpt, f.searches, f.open, f.field = nil, nil, f.open[:0], ""
+	f.excerpt, f.open, f.field = nil, f.open[:0], ""
 	f.isInArray, f.isInErrors = false, false
 }
 
@@ -155,41 +155,14 @@ func (f *finder) inner() level {
 	return f.open[len(f.open)-1]
 }
 
-// nextPlace returns that of the next value. The items of an array have the array's.
-func (f *finder) nextPlace() place {
-	switch inner := f.inner(); {
-	case inner.isArray:
-		return inner.place
-	case len(f.open) == 1:
-		return placeAtTop(f.field)
-	default:
-		return placeWithin(f.field, inner)
-	}
-}
-
 // isNearTop is true in a document, or in an object directly in it.
 func (f *finder) isNearTop() bool {
 	return len(f.open) == 1 || (len(f.open) == 2 && !f.inner().isArray)
 }
 
-func (f *finder) describesAnswer() bool {
-	return len(f.open) == 1 || (f.isNearTop() && answers[f.inner().name])
-}
+func (f *finder) isIn(role string) bool { return f.inner().role == role }
 
-// isAlongChoice is true so many steps along toQueries: 1 is in a choice, and 3 in the list of its queries.
-func (f *finder) isAlongChoice(steps int) bool { return f.isAt(toQueries[:steps]) }
-
-// isAt is true if the open containers below a list of choices are those of the path.
-func (f *finder) isAt(path []string) bool {
-	return len(f.open) == len(path)+2 && choiceLists[f.open[1].name] &&
-		slices.EqualFunc(f.open[2:], path, func(it level, name string) bool { return it.name == name })
-}
-
-// leadsAlong is true if a container of this name is the next step of the path, after the choice itself.
-func (f *finder) leadsAlong(path []string, name string) bool {
-	step := len(f.open) - 2
-	return step > 0 && step < len(path) && path[step] == name && f.isAt(path[:step])
-}
+func (f *finder) describesAnswer() bool { return f.isIn("document") || f.isIn("answer") }
 
 func (f *finder) keepExcerpt() {
 	isUsage, kept := f.excerpt.isUsage, f.excerpt.finish()
@@ -212,7 +185,7 @@ func (f *finder) keepExcerpt() {
 
 // keepUsage takes that of a choice only while the answer as a whole has none.
 func (f *finder) keepUsage(usage object) {
-	isOfChoice := f.isAlongChoice(1)
+	isOfChoice := f.isIn("choice")
 	if f.isBatch || len(usage) == 0 || (isOfChoice && !f.isUsageOfChoices && len(f.usage) > 0) {
 		return
 	}
@@ -235,10 +208,8 @@ func (f *finder) openArray(name string, at place) bool {
 		return false
 	case len(f.open) == 1 && name == "errors":
 		f.isInErrors = true
-	case name == "output" && f.describesAnswer():
-		f.searches = &searches{}
 	default:
-		return f.enter(level{name, true, at})
+		return f.enter(level{name, true, at, roles[f.inner().role+"."+name+"[]"]})
 	}
 	return true
 }
@@ -249,18 +220,18 @@ func (f *finder) openObject(name string, at place) bool {
 		f.excerpt = errorExcerpt(f.keepsQuotes)
 	case len(f.open) == 0:
 		f.hasSeveral, f.hasDocument = f.hasSeveral || f.hasDocument, true
-		f.document, f.open = document{}, append(f.open, level{})
+		f.document, f.open = document{}, append(f.open, level{place: placeLeads, role: "document"})
 	case name == "tool_usage" && f.describesAnswer():
 		f.excerpt, f.excerptField = usageExcerpt(), name
 		f.excerpt.outerLevels = 1
 	// Moonshot's streams have it only in a choice.
-	case f.isNearTop() && usageFields[name], name == "usage" && f.isAlongChoice(1):
+	case f.isNearTop() && usageFields[name], name == "usage" && f.isIn("choice"):
 		f.excerpt, f.excerptField = usageExcerpt(), name
 	default:
 		if f.isNearTop() && isExtra(name) {
 			f.extras.add(name)
 		}
-		return f.enter(level{name, false, at})
+		return f.enter(level{name, false, at, roles[f.inner().role+"."+name]})
 	}
 	return true
 }
@@ -270,31 +241,42 @@ func (f *finder) enter(next level) bool {
 	if len(f.open) > outputDepthMax || (next.name == "response" && next.place == placeGenerated) {
 		next.place = placeElsewhere
 	}
-	leadsToGrounding := f.leadsAlong(toQueries, next.name) || f.leadsAlong(toMaps, next.name)
-	if next.place == placeElsewhere && (next.isArray || len(f.open) > 1) && !leadsToGrounding {
+	if next.place == placeElsewhere && (next.isArray || len(f.open) > 1) && next.role == "" {
 		return false
 	}
-	if f.open = append(f.open, next); f.isAlongChoice(1) {
-		f.choices.open()
+	switch f.open = append(f.open, next); next.role {
+	case "choice":
+		f.choices.index, f.choices.hasStopped = 0, false
+	case "maps":
+		f.hasMaps = true
+	case "output":
+		f.searches = searches{listed: map[string]int64{}, most: f.searches.most}
 	}
-	f.hasMaps = f.hasMaps || f.isAt(toMaps)
 	return true
 }
 
 func (f *finder) leave() {
-	if f.isAlongChoice(1) {
-		f.choices.close()
-	}
-	switch {
-	case f.isInErrors:
+	if f.isInErrors {
 		f.isInErrors = false
-	case len(f.open) == 0:
+		return
+	}
+	if len(f.open) == 0 {
 		f.isInArray = false
-	default:
-		if f.open = f.open[:len(f.open)-1]; len(f.open) == 0 {
-			f.endDocument()
+		return
+	}
+	switch f.inner().role {
+	case "document":
+		f.endDocument()
+	case "choice":
+		f.choices.close()
+	case "item":
+		f.searches.endItem()
+	case "output":
+		for tool, count := range f.searches.listed {
+			f.searches.most[tool] = max(f.searches.most[tool], count)
 		}
 	}
+	f.open = f.open[:len(f.open)-1]
 }
 
 func (f *finder) endDocument() {
@@ -319,9 +301,9 @@ func (f *finder) countOutput() {
 func (f *finder) atom(name, raw string) {
 	if raw == "DONE" && len(f.open) == 0 && f.isInArray {
 		f.progress = progressFinished
-	} else if name == "index" && f.isAlongChoice(1) {
+	} else if name == "index" && f.isIn("choice") {
 		f.choices.index, _ = strconv.ParseUint(raw, 10, 64)
-	} else if name == "background" && raw == "true" && len(f.open) > 1 && f.describesAnswer() {
+	} else if name == "background" && raw == "true" && f.isIn("answer") {
 		// Only an event has the answer one level down. A plain answer says by its status whether it has ended.
 		f.isDetached = true
 	}
@@ -332,10 +314,13 @@ func (f *finder) text(name string, raw []byte) {
 		return
 	}
 	inner := f.inner()
-	if stopReasons[name] && len(raw) > 0 && string(raw) != "null" {
+	if name == "type" {
+		f.searches.noteType(inner.role, string(raw), &f.extras)
+	}
+	if stopReasons[name] && len(raw) > 0 && string(raw) != "null" && !ofTools[inner.role] {
 		f.hasStopped, f.choices.hasStopped = true, true
 	}
-	if len(raw) > 0 && f.isAlongChoice(3) {
+	if len(raw) > 0 && f.isIn("queries") {
 		f.addQuery(unescaped(raw))
 	}
 	if name == "latency" && string(raw) == "optimized" && f.isNearTop() {

@@ -26,7 +26,7 @@ type frames struct {
 }
 
 // isInMessage reports whether the bytes so far end inside a message.
-func (f *frames) isInMessage() bool { return f.length > 0 }
+func (f *frames) isInMessage() bool { return f.length > 0 && !f.isLost }
 
 func (f *frames) feed(chunk []byte) {
 	for len(chunk) > 0 && !f.isLost {
@@ -39,7 +39,8 @@ func (f *frames) feed(chunk []byte) {
 		switch {
 		case f.filled < wanted:
 		case f.length == 0:
-			f.begin()
+			f.length = f.wordAt(0)
+			f.isLost = f.wordAt(8) != int64(crc32.ChecksumIEEE(f.message[:8])) || f.length < preludeBytes+f.wordAt(4)+checksumBytes
 		default:
 			if f.length <= frameBytesMax {
 				f.read()
@@ -50,13 +51,6 @@ func (f *frames) feed(chunk []byte) {
 }
 
 func (f *frames) wordAt(at int) int64 { return int64(binary.BigEndian.Uint32(f.message[at:])) }
-
-func (f *frames) begin() {
-	f.isLost = f.wordAt(8) != int64(crc32.ChecksumIEEE(f.message[:8])) || f.wordAt(0) < preludeBytes+f.wordAt(4)+checksumBytes
-	if !f.isLost {
-		f.length = f.wordAt(0)
-	}
-}
 
 func (f *frames) read() {
 	payloadAt := preludeBytes + f.wordAt(4)

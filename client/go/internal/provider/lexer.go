@@ -26,6 +26,9 @@ const (
 	inAtom
 )
 
+// nesting says by how much a byte outside strings changes the number of open containers.
+var nesting = [256]int{'{': 1, '[': 1, '}': -1, ']': -1}
+
 // lexer cuts JSON into tokens as its bytes arrive, in constant memory. It checks no grammar: any bytes give some tokens.
 // Strings are passed on still escaped, and cut to textBytesMax.
 type lexer struct {
@@ -35,7 +38,7 @@ type lexer struct {
 	pass       func(part []byte)
 	state      lexerState
 	objects    uint64 // a bit for each entered container, the innermost lowest: 1 for an object
-	skipped    uint64 // open containers that are being skipped
+	skipped    int    // open containers that are being skipped
 	expectsKey bool
 	begun      []byte // the start of the present token
 }
@@ -47,8 +50,6 @@ func (l *lexer) feed(chunk []byte) {
 			chunk = l.continueToken(tokenAtom, chunk, bytes.IndexAny(chunk, ",}] \n\r\t\":{["), 0)
 		case l.state != betweenTokens:
 			chunk = l.text(chunk)
-		case l.skipped > 0:
-			chunk = l.skip(chunk)
 		default:
 			chunk = l.between(chunk)
 		}
@@ -58,41 +59,23 @@ func (l *lexer) feed(chunk []byte) {
 // reset forgets what is open.
 func (l *lexer) reset() { *l = lexer{take: l.take, pass: l.pass, begun: l.begun[:0]} }
 
-func (l *lexer) skip(chunk []byte) []byte {
-	for at, next := range chunk {
-		switch next {
-		case '"':
-			l.state = inString
-			return chunk[at+1:]
-		case '{', '[':
-			l.skipped++
-		case '}', ']':
-			if l.skipped--; l.skipped == 0 {
-				return chunk[at+1:]
-			}
-		}
-	}
-	return nil
-}
-
 func (l *lexer) between(chunk []byte) []byte {
-	switch chunk[0] {
-	case '"':
+	switch next := chunk[0]; {
+	case next == '"':
 		l.state = inString
-	case '{':
+	case l.skipped > 0:
+		l.skipped += nesting[next]
+	case next == '{':
 		l.open(tokenObject)
-	case '[':
+	case next == '[':
 		l.open(tokenArray)
-	case '}', ']':
+	case next == '}', next == ']':
 		l.objects >>= 1
 		l.expectsKey = false
 		l.take(tokenClose, nil)
-	case ',':
-		l.expectsKey = l.objects&1 == 1
-	case ':':
-		l.expectsKey = false
-	case ' ', '\t', '\r', '\n':
-	default:
+	case next == ',', next == ':':
+		l.expectsKey = next == ',' && l.objects&1 == 1
+	case strings.IndexByte(" \t\r\n", next) < 0:
 		l.state = inAtom
 		return chunk
 	}

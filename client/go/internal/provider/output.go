@@ -35,27 +35,21 @@ const (
 	placeWhole           // all that is here is output, as are Gemini's arguments of a function
 )
 
-// placeAtTop is for the fields of an event itself.
-func placeAtTop(field string) place {
-	switch {
-	case generatedAtTop[field]:
-		return placeGenerated
-	case leadingAtTop[field]:
-		return placeLeads
+// placeOf returns that of a field's value. The items of an array have the array's.
+func placeOf(field string, parent level) place {
+	generated, leading := generatedWithin, leadingWithin
+	if parent.role == "document" {
+		generated, leading = generatedAtTop, leadingAtTop
 	}
-	return placeElsewhere
-}
-
-func placeWithin(field string, parent level) place {
 	switch {
-	case parent.place == placeElsewhere, parent.place == placeWhole:
+	case parent.isArray, parent.place == placeElsewhere, parent.place == placeWhole:
 		return parent.place
-	case generatedWithin[field]:
+	case generated[field]:
 		return placeGenerated
 	// Cohere wraps each piece in a message. Beside a delta, Perplexity repeats the whole one.
-	case leadingWithin[field], field == "message" && parent.name == "delta":
+	case leading[field], field == "message" && parent.name == "delta":
 		return placeLeads
-	case field == "args":
+	case field == "args" && parent.role != "document":
 		return placeWhole
 	}
 	return placeElsewhere

@@ -27,7 +27,7 @@ func newStream(status int) *stream {
 	s := &stream{isError: status >= 400}
 	// A 429 quotes the names of limits, and does not look at the prompt.
 	s.finder = finder{usage: object{}, queries: map[string]bool{}, expectsError: s.isError, keepsQuotes: status == 429}
-	s.finder.choices.seen = map[uint64]bool{}
+	s.finder.choices.seen, s.finder.searches.most = map[uint64]bool{}, map[string]int64{}
 	s.lexer.take, s.lexer.pass, s.frames.take = s.finder.take, s.finder.pass, s.message
 	return s
 }
@@ -125,7 +125,7 @@ func (s *stream) finish(parts *wire.Response, hasEnded bool) {
 		text := strings.TrimRight(validText(string(s.plain)), spaces)
 		parts.Error = redacted(text, f.keepsQuotes, !hasEnded || len(s.plain) == textBytesMax)
 	}
-	addSearches(f.usage, f.searchCounts)
+	f.searches.addTo(f.usage)
 	addOutside(f.usage, len(f.queries), f.hasMaps, f.tools, f.extras)
 	fieldCount := len(f.usage)
 	parts.Error, parts.Usage = truncated(parts.Error, errorTextBytesMax), shrunk(f.usage, usageBytesMax)
@@ -140,6 +140,6 @@ func (s *stream) finish(parts *wire.Response, hasEnded bool) {
 		parts.OutputBytes = &outputBytes
 	}
 	// The usage of one choice lacks the output of the others.
-	lacksChoices := f.isUsageOfChoices && f.choices.areSeveral()
+	lacksChoices := f.isUsageOfChoices && len(f.choices.seen) > 1
 	parts.Partial = parts.Partial || f.isUsageCut || len(f.usage) < fieldCount || lacksChoices
 }

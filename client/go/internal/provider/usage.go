@@ -93,14 +93,10 @@ func addOutside(usage object, queries int, hasMaps bool, tools object, noted ext
 	if len(usage) == 0 {
 		return
 	}
-	if queries > 0 && usage["web_search_queries"] == nil {
-		usage["web_search_queries"] = json.Number(strconv.Itoa(queries))
-	}
-	if hasMaps && usage["maps_requests"] == nil {
-		usage["maps_requests"] = json.Number("1")
-	}
-	if tools != nil && usage["tool_usage"] == nil {
-		usage["tool_usage"] = tools
+	add := func(name string, isTold bool, value any) {
+		if isTold && usage[name] == nil {
+			usage[name] = value
+		}
 	}
 	counts := object{}
 	for _, name := range noted {
@@ -108,9 +104,10 @@ func addOutside(usage object, queries int, hasMaps bool, tools object, noted ext
 			counts[name] = json.Number("1")
 		}
 	}
-	if len(counts) > 0 && usage["extras"] == nil {
-		usage["extras"] = counts
-	}
+	add("web_search_queries", queries > 0, json.Number(strconv.Itoa(queries)))
+	add("maps_requests", hasMaps, json.Number("1"))
+	add("tool_usage", tools != nil, tools)
+	add("extras", len(counts) > 0, counts)
 }
 
 // shrunk removes the largest fields until the JSON has at most so many bytes, and returns that, or nothing for no fields.
