@@ -181,7 +181,7 @@ func (a *attempt) decide(ctx context.Context, wait time.Duration, until time.Tim
 		state, isOver := c.breakers.Call(a.call.Target, time.Now()), tries == c.round()
 		switch {
 		case distrust != nil && (isOver || state.IsOut()):
-			c.refusals.Note(a.call.Target, a.call.Tenant, distrust, time.Now())
+			c.refusals.Put([2]string{a.call.Target, a.call.Tenant}, refusal{time.Now(), distrust})
 			return decision{err: denied(distrust)}
 		case state.IsOut():
 			return a.byMode(state.OutSince)
@@ -262,7 +262,7 @@ func (a *attempt) ask(caller context.Context, wait time.Duration, turn *pace.Tur
 	late := func(reply wire.Reply, _ wire.Answer) {
 		if reply.Outcome == wire.Busy {
 			c.refusedForOverload(request.Call.Attempt, reply)
-		} else if reply.Outcome == wire.Answered || reply.Outcome == wire.Declined {
+		} else if reply.IsFinal() {
 			c.heard(request.Target, false)
 		}
 	}
@@ -283,8 +283,9 @@ func (a *attempt) ask(caller context.Context, wait time.Duration, turn *pace.Tur
 		Path: "/v1/admit", Body: request, Answer: &answer, Timeout: timeout, Wait: wait,
 		Interruption: ctx.Done(), Late: late, Asks: asks,
 	})
-	if a.isRouted() {
-		reply = routedReply(reply)
+	// A cluster has several ways to say that it is too old. One has the status 501, and would let the call out ungated.
+	if a.isRouted() && (reply.NamesUnknownField() || reply.Problem != nil && reply.Problem.Reason == "RULES_TOO_OLD") {
+		reply = cannotRoute()
 	}
 	if turn != nil {
 		defer turn.End(resultOf(ctx, reply))
@@ -318,19 +319,19 @@ func (a *attempt) granted(reply wire.Reply, answer *wire.Admitted, sentAt time.T
 	c.heard(call.Target, false)
 	if a.isRouted() && answer.Upstream == "" {
 		// The node has ignored the upstreams, and so has charged the call to none of them.
-		c.grantOf(call, answer, sent).Release(Result{Outcome: OutcomeNotSent})
+		a.grantOf(call, answer, sent).Release(Result{Outcome: OutcomeNotSent})
 		return cannotRoute(), nil
 	}
 	if a.isRouted() {
 		call = call.At(answer.Upstream)
 	}
 	c.spent.Admitted(call, answer.Charged, sentAt)
-	return reply, c.grantOf(call, answer, sent)
+	return reply, a.grantOf(call, answer, sent)
 }
 
 func resultOf(ctx context.Context, reply wire.Reply) pace.Result {
 	switch {
-	case reply.Outcome == wire.Answered, reply.Outcome == wire.Declined, reply.Outcome == wire.Busy:
+	case reply.IsFinal(), reply.Outcome == wire.Busy:
 		return pace.Answered
 	case ctx.Err() != nil, reply.Outcome == wire.Distrusted, reply.Outcome == wire.Short:
 		// Neither outcome says that the cluster is in trouble, and no outage would end the line of calls that wait to fail.
@@ -390,7 +391,6 @@ func (a *attempt) admitted(grant *Grant) (_ decision, isDecided bool) {
 	c.sendWithin.Store(max(int64(min(2*late, wire.SendWithinMax)), recent-recent/8))
 	if isInTime {
 		c.count(&c.stats.Admitted, 1)
-		grant.call.attempt = a
 		return decision{grant: grant.begin()}, true
 	}
 	c.count(&c.stats.LateAnswers, 1)

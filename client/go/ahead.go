@@ -3,69 +3,53 @@ package weir
 import (
 	"context"
 	"io"
-	"sync"
 )
 
 // ahead is a request's body whose start is read before it is sent, to find the model in a form that is a stream.
 type ahead struct {
-	inner io.ReadCloser
-	done  chan struct{} // closed when the reading ahead has ended
+	io.ReadCloser
+	got              // what has been read, and not yet passed on
+	pending chan got // the read that is under way, or nil
+}
 
-	mu        sync.Mutex
-	start     []byte // what has been read ahead, and not yet passed on
-	err       error  // what has ended that
-	isStopped bool
+// got is what reads have returned.
+type got struct {
+	bytes []byte
+	err   error
 }
 
 // readAhead returns what has come of the body in time, and a body that still has all of it.
 func readAhead(ctx context.Context, inner io.ReadCloser) (start []byte, whole io.ReadCloser) {
-	a := &ahead{inner: inner, done: make(chan struct{})}
-	go a.fill()
 	limited, cancel := context.WithTimeout(ctx, formAheadWithin)
 	defer cancel()
-	select {
-	case <-a.done:
-	case <-limited.Done():
+	a, chunk := &ahead{ReadCloser: inner}, make([]byte, 32<<10)
+	for a.err == nil && a.pending == nil && len(a.bytes) < formAheadBytesMax {
+		next := make(chan got, 1)
+		go func() {
+			size, err := inner.Read(chunk)
+			next <- got{chunk[:size], err}
+		}()
+		select {
+		case read := <-next:
+			a.got = got{append(a.bytes, read.bytes...), read.err}
+		case <-limited.Done():
+			a.pending = next
+		}
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.isStopped = true
-	return a.start, a
-}
-
-func (a *ahead) fill() {
-	defer close(a.done)
-	for chunk, goesOn := make([]byte, 32<<10), true; goesOn; {
-		size, err := a.inner.Read(chunk)
-		a.mu.Lock()
-		a.start, a.err = append(a.start, chunk[:size]...), err
-		goesOn = err == nil && !a.isStopped && len(a.start) < formAheadBytesMax
-		a.mu.Unlock()
-	}
+	return a.bytes, a
 }
 
 func (a *ahead) Read(into []byte) (int, error) {
-	if size := a.take(into); size > 0 || len(into) == 0 {
+	if len(a.bytes) == 0 && a.pending != nil {
+		a.got, a.pending = <-a.pending, nil
+	}
+	if len(a.bytes) > 0 {
+		size := copy(into, a.bytes)
+		a.bytes = a.bytes[size:]
 		return size, nil
 	}
-	<-a.done
-	if size := a.take(into); size > 0 {
-		return size, nil
-	}
-	if a.err != nil {
+	if a.bytes = nil; a.err != nil {
 		return 0, a.err
 	}
-	return a.inner.Read(into)
+	return a.ReadCloser.Read(into)
 }
-
-func (a *ahead) take(into []byte) int {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	size := copy(into, a.start)
-	if a.start = a.start[size:]; len(a.start) == 0 {
-		a.start = nil
-	}
-	return size
-}
-
-func (a *ahead) Close() error { return a.inner.Close() }

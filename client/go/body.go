@@ -15,18 +15,12 @@ import (
 
 // scan shows a response's bytes to the scanner, and releases the grant when they end.
 type scan struct {
-	client *Client
-	grant  *Grant
+	grant *Grant
+	stop  context.CancelCauseFunc // ends the context in which the request was sent
 
 	mu    sync.Mutex         // a body may be closed, or its context end, while it is read
 	parts *provider.Response // nil after the release
 	left  int64              // bytes until the announced length, or negative
-}
-
-// releaseWith leaves to the response what the result does not say.
-func (g *Grant) releaseWith(result Result, response *wire.Response) {
-	g.call.release(result, response)
-	runtime.KeepAlive(g)
 }
 
 func (s *scan) feed(chunk []byte) {
@@ -38,10 +32,8 @@ func (s *scan) feed(chunk []byte) {
 	}
 }
 
-// release returns what it has sent, or nil if it has done so before.
-func (s *scan) release(hasEnded bool) *wire.Response { return s.finish(hasEnded, false) }
-
-// finish is release for a body that may be broken off by its upstream, and not by its reader.
+// finish returns what it has sent, or nil if it has done so before. isBroken says that the upstream has broken the body off,
+// and not its reader.
 func (s *scan) finish(hasEnded, isBroken bool) *wire.Response {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -51,7 +43,7 @@ func (s *scan) finish(hasEnded, isBroken bool) *wire.Response {
 	parts := s.parts.Finish(hasEnded || s.left == 0)
 	s.parts = nil
 	if parts.Background {
-		s.client.warnOnce("a call has started a batch or other background work, whose use is not billed until you report it: " +
+		s.grant.call.client.warnOnce("a call has started a batch or other background work, whose use is not billed until you report it: " +
 			"keep weir.HandleOf(response), and within 48 hours pass it to Client.Release with the Usage, Model and ServiceTier")
 	}
 	var result Result
@@ -67,21 +59,21 @@ func (s *scan) finish(hasEnded, isBroken bool) *wire.Response {
 func (s *scan) follow(ctx context.Context, response *http.Response) {
 	// After a change of protocol the body is a connection, and must stay writable.
 	if response.Body == nil || response.Body == http.NoBody || response.StatusCode == http.StatusSwitchingProtocols {
-		s.release(true)
+		s.finish(true, false)
+		s.stop(nil)
 		return
 	}
 	breakOff := func() { s.finish(false, errors.Is(ctx.Err(), context.DeadlineExceeded)) }
-	isLeft := func() bool { return errors.Is(ctx.Err(), context.Canceled) }
-	scanned := &body{inner: response.Body, scan: s, isLeft: isLeft, stop: context.AfterFunc(ctx, breakOff)}
-	runtime.AddCleanup(scanned, func(stop func() bool) {
-		stop()
+	scanned := &body{inner: response.Body, scan: s, caller: ctx, unwatch: context.AfterFunc(ctx, breakOff)}
+	runtime.AddCleanup(scanned, func(unwatch func() bool) {
+		unwatch()
 		breakOff()
-	}, scanned.stop)
+	}, scanned.unwatch)
 	response.Body = scanned
 }
 
 // readError reads an error's body ahead and releases the grant. The caller still gets all of the body.
-func (s *scan) readError(response *http.Response) *failure {
+func (s *scan) readError(ctx context.Context, response *http.Response) *failure {
 	inner := response.Body
 	if inner == nil {
 		inner = http.NoBody
@@ -93,15 +85,16 @@ func (s *scan) readError(response *http.Response) *failure {
 	if isWhole {
 		// Its connection is free for the next try.
 		inner.Close()
+		s.stop(nil)
 		inner, rest = http.NoBody, http.NoBody
 	} else if err != nil {
 		rest = failingReader{err}
 	}
-	response.Body = struct {
+	response.Body = &body{scan: s, caller: ctx, unwatch: func() bool { return false }, inner: struct {
 		io.Reader
 		io.Closer
-	}{io.MultiReader(bytes.NewReader(ahead), rest), inner}
-	return &failure{s.grant, s.release(isWhole), isWhole}
+	}{io.MultiReader(bytes.NewReader(ahead), rest), inner}}
+	return &failure{s.grant, s.finish(isWhole, false), isWhole}
 }
 
 type failingReader struct{ err error }
@@ -110,28 +103,29 @@ func (f failingReader) Read([]byte) (int, error) { return 0, f.err }
 
 // body passes on each chunk as it comes.
 type body struct {
-	inner io.ReadCloser
-	scan  *scan
-	stop  func() bool // watching the context
-	// isLeft reports whether the caller has hung up, which also fails a read.
-	isLeft func() bool
+	inner   io.ReadCloser
+	scan    *scan
+	caller  context.Context // a caller who hangs up also fails a read
+	unwatch func() bool     // ends the watch on that context
 }
 
 func (b *body) Read(into []byte) (int, error) {
 	size, err := b.inner.Read(into)
 	if b.scan.feed(into[:size]); err != nil {
-		b.end(err == io.EOF, err != io.EOF && !b.isLeft())
+		b.end(err == io.EOF, err != io.EOF && !errors.Is(b.caller.Err(), context.Canceled))
+		b.scan.stop(nil)
 	}
 	runtime.KeepAlive(b)
 	return size, err
 }
 
 func (b *body) Close() error {
+	defer b.scan.stop(nil)
 	b.end(false, false)
 	return b.inner.Close()
 }
 
 func (b *body) end(hasEnded, isBroken bool) {
-	b.stop()
+	b.unwatch()
 	b.scan.finish(hasEnded, isBroken)
 }

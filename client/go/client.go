@@ -20,13 +20,15 @@ type Client struct {
 	nodes   *wire.Nodes
 	pacer   *pace.Pacer
 
-	breakers   *outage.Breakers
-	refusals   *outage.Refusals
-	spent      *outage.Spent
-	shares     *outage.Shares
-	ungated    outage.Ungated
-	kept       keptReleases
-	unanswered *outage.Unanswered
+	breakers *outage.Breakers
+	spent    *outage.Spent
+	shares   *outage.Shares
+	ungated  outage.Ungated
+	kept     keptReleases
+	// By target and tenant, whose credentials a node has refused without being sure. An outage does not let their calls through.
+	refusals *outage.Recent[[2]string, refusal]
+	// By attempt, the last ask of those that were deferred without an answer. Only a further ask takes back a grant that they got.
+	unanswered *outage.Recent[string, int]
 
 	// Shutdown ends asking at once, and background when what is pending has been delivered.
 	asking, background         context.Context
@@ -58,9 +60,11 @@ func New(options Options) (*Client, error) {
 	}
 	c := &Client{
 		options: options, nodes: nodes, pacer: pace.New(),
-		breakers: outage.NewBreakers(options.UngatedAfter, nodes.Len()), refusals: outage.NewRefusals(),
-		spent: outage.NewSpent(), shares: outage.NewShares(options.LocalShare), unanswered: outage.NewUnanswered(),
+		breakers: outage.NewBreakers(options.UngatedAfter, nodes.Len()),
+		spent:    outage.NewSpent(), shares: outage.NewShares(options.LocalShare),
+		refusals: outage.NewRecent[[2]string, refusal](refusalsMax), unanswered: outage.NewRecent[string, int](unansweredMax),
 		releases: newLane(), heartbeats: newLane(), reads: newLane(), deliverFor: deliverFor,
+		pending: group{closed: make(chan struct{})}, helpers: group{closed: make(chan struct{})},
 		kept: keptReleases{now: time.Now, queues: map[string]*keptQueue{}},
 	}
 	c.asking, c.stopAsking = context.WithCancel(context.Background())

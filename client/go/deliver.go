@@ -12,27 +12,27 @@ import (
 
 // group counts goroutines. Unlike a sync.WaitGroup, it may be entered while it is waited for.
 type group struct {
-	mu       sync.Mutex
-	count    int
-	isClosed bool
-	emptied  chan struct{} // made by those who wait
+	mu        sync.Mutex
+	count     int
+	isClosing bool
+	closed    chan struct{} // closed once the group is closing and empty, which it then stays
 }
 
 func (g *group) enter() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !g.isClosed {
-		g.count++
+	if g.isClosing && g.count == 0 {
+		return false
 	}
-	return !g.isClosed
+	g.count++
+	return true
 }
 
 func (g *group) leave() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.count--; g.count == 0 && g.emptied != nil {
-		g.isClosed = true
-		close(g.emptied)
+	if g.count--; g.isClosing && g.count == 0 {
+		close(g.closed)
 	}
 }
 
@@ -50,19 +50,14 @@ func (g *group) start(work func()) bool {
 
 // close makes the group close as soon as it is empty, and waits for that until the context ends.
 func (g *group) close(ctx context.Context) {
-	g.mu.Lock()
-	if g.count == 0 {
-		g.isClosed = true
+	if g.enter() {
+		g.mu.Lock()
+		g.isClosing = true
 		g.mu.Unlock()
-		return
+		g.leave()
 	}
-	if g.emptied == nil {
-		g.emptied = make(chan struct{})
-	}
-	emptied := g.emptied
-	g.mu.Unlock()
 	select {
-	case <-emptied:
+	case <-g.closed:
 	case <-ctx.Done():
 	}
 }
@@ -96,7 +91,7 @@ func (c *Client) deliver(ctx context.Context, by *lane, within time.Duration, pa
 			if reply = c.nodes.Send(ctx, &tried, request); reply.Outcome == wire.Distrusted {
 				distrusts, distrust = distrusts+1, reply
 			}
-			isFinal = reply.Outcome == wire.Answered || reply.Outcome == wire.Declined || distrusts >= c.round()
+			isFinal = reply.IsFinal() || distrusts >= c.round()
 			if !isFinal && (try > 0 || reply.Outcome == wire.Busy) {
 				// It keeps its turn meanwhile, which bounds the rate of all repeats together.
 				sleep(ctx, retryInOf(reply)+between(pauseMin/2, pauseMax/2))
@@ -175,10 +170,8 @@ func retryInOf(reply wire.Reply) time.Duration {
 
 // sleep returns false if the context ends first.
 func sleep(ctx context.Context, duration time.Duration) bool {
-	timer := time.NewTimer(duration)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(duration):
 		return ctx.Err() == nil
 	case <-ctx.Done():
 		return false

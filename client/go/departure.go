@@ -5,7 +5,6 @@ package weir
 import (
 	"context"
 	"errors"
-	"io"
 	"net"
 	"net/http"
 	"net/http/httptrace"
@@ -22,13 +21,19 @@ type unadmitted struct{ error }
 
 // departure is one try of a request. A Base that is not built on net/http traces nothing, and sends on the first grant.
 type departure struct {
-	grant   atomic.Pointer[Grant]
-	sentAt  atomic.Pointer[time.Time]
-	stopped atomic.Pointer[decision] // the deferral or the error that the call has got in place of a new grant
+	mayRenew bool // the call asks again if its grant is late at the write
+
+	grant        atomic.Pointer[Grant]
+	sentAt       atomic.Pointer[time.Time]
+	stopped      atomic.Pointer[decision] // the deferral or the error that the call has got in place of a new grant
+	isConnecting atomic.Bool
+	connection   atomic.Pointer[net.Conn]
+	hasLeft      atomic.Bool // so a further request that Base makes in this context must not undo the grant
 }
 
-func depart(grant *Grant) *departure {
-	d, now := &departure{}, time.Now()
+// leaveOn notes that the request leaves now, on this grant.
+func (d *departure) leaveOn(grant *Grant) *departure {
+	now := time.Now()
 	d.grant.Store(grant)
 	d.sentAt.Store(&now)
 	return d
@@ -36,18 +41,15 @@ func depart(grant *Grant) *departure {
 
 // sendInTime is send for a call that asks again if its grant is late at the write. Nothing was sent if the error is [unadmitted].
 func (t *Transport) sendInTime(request *http.Request, grant *Grant, answers int64) (*http.Response, *failure, error) {
-	if request.Body != nil && request.Body != http.NoBody && request.GetBody == nil {
-		// A stream cannot be sent again, and must not wait in the queue with a connection that others may need.
-		return t.send(request, depart(grant), answers, http.RoundTripper.RoundTrip)
-	}
 	for {
-		d := depart(grant)
-		response, failure, err := t.send(request, d, answers, d.checked)
+		// A stream cannot be sent again, and must not wait in the queue with a connection that others may need.
+		d := &departure{mayRenew: request.Body == nil || request.GetBody != nil}
+		response, failure, err := t.send(request, d.leaveOn(grant), answers)
 		next := d.stopped.Load()
 		if next == nil {
 			return response, failure, err
 		}
-		if a := d.grant.Load().call.attempt; next.err == nil {
+		if a := grant.call.attempt; next.err == nil {
 			*next = a.await(request.Context(), a.deadline, time.Time{})
 		}
 		if grant = next.grant; grant == nil {
@@ -60,35 +62,28 @@ func (t *Transport) sendInTime(request *http.Request, grant *Grant, answers int6
 	}
 }
 
-// checked sends the request, and stops it before its first byte if the call has no grant in time.
-func (d *departure) checked(base http.RoundTripper, request *http.Request) (*http.Response, error) {
-	caller := request.Context()
-	ctx, stop := context.WithCancelCause(request.Context())
-	var connection atomic.Pointer[net.Conn]
-	// A further request that base makes in this context must not undo the grant of one that has left.
-	var hasLeft atomic.Bool
-	defer hasLeft.Store(true)
-	response, err := base.RoundTrip(request.WithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+// traced returns a context that stops its request before the first byte if the call has no grant in time. It has to be ended
+// with the response's body, or a parent that lives long would keep it.
+func (d *departure) traced(caller context.Context) (context.Context, context.CancelCauseFunc) {
+	ctx, stop := caller, func(error) {}
+	if d.mayRenew {
+		ctx, stop = context.WithCancelCause(caller)
+	}
+	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GetConn: func(string) { d.isConnecting.Store(true) },
 		GotConn: func(info httptrace.GotConnInfo) {
-			connection.Store(&info.Conn)
-			if !hasLeft.Load() && d.stopped.Load() == nil && !d.renewIfLate(caller) {
+			d.connection.Store(&info.Conn)
+			if d.mayRenew && !d.hasLeft.Load() && d.stopped.Load() == nil && !d.renewIfLate(caller) {
 				stop(errLate)
 			}
 		},
 		// HTTP/2 heeds the context before it gets here, so its shared connection stays. HTTP/1 would write anyway.
 		WroteHeaderField: func(string, []string) {
-			if hasLeft.Store(true); d.stopped.Load() != nil {
-				(*connection.Load()).Close()
+			if d.hasLeft.Store(true); d.stopped.Load() != nil {
+				(*d.connection.Load()).Close()
 			}
 		},
-	})))
-	if err != nil || response.Body == nil || response.Body == http.NoBody || response.StatusCode == http.StatusSwitchingProtocols {
-		stop(nil)
-		return response, err
-	}
-	copied := *response
-	copied.Body = stopping{response.Body, stop}
-	return &copied, nil
+	}), stop
 }
 
 // renewIfLate reports whether the request may be written now. It keeps its connection for one round of asks, so that a slow
@@ -96,7 +91,7 @@ func (d *departure) checked(base http.RoundTripper, request *http.Request) (*htt
 func (d *departure) renewIfLate(caller context.Context) bool {
 	grant := d.grant.Load()
 	isInTime, r := grant.InTime(), grant.call
-	if r.ungated != nil {
+	if r.kept != nil {
 		return true
 	}
 	r.mu.Lock()
@@ -118,27 +113,6 @@ func (d *departure) renewIfLate(caller context.Context) bool {
 		d.stopped.Store(&next)
 		return false
 	}
-	now := time.Now()
-	d.grant.Store(next.grant)
-	d.sentAt.Store(&now)
+	d.leaveOn(next.grant)
 	return true
-}
-
-// stopping ends the context of its request with the body, or a parent that lives long would keep it.
-type stopping struct {
-	io.ReadCloser
-	stop context.CancelCauseFunc
-}
-
-func (s stopping) Read(into []byte) (int, error) {
-	size, err := s.ReadCloser.Read(into)
-	if err != nil {
-		s.stop(nil)
-	}
-	return size, err
-}
-
-func (s stopping) Close() error {
-	defer s.stop(nil)
-	return s.ReadCloser.Close()
 }

@@ -38,11 +38,12 @@ const (
 // running is a call from its grant to the answer to its release.
 type running struct {
 	client  *Client
+	attempt *attempt // asks again if a [Transport] finds the grant late
 	call    *wire.Call
 	answer  *wire.Admitted
 	asked   clock.Instant
-	ungated *ungated // nil if the cluster decided
-	attempt *attempt // asks again if a [Transport] finds the grant late
+	kept    *outage.Kept // for the report of an ungated call; nil if the cluster decided
+	free    func()       // gives back the local slots of an ungated call
 
 	isSent atomic.Bool          // by [Grant.Transport]
 	scan   atomic.Pointer[scan] // of the response that a transport has got
@@ -59,14 +60,8 @@ type running struct {
 	err     error
 }
 
-type ungated struct {
-	kept  *outage.Kept
-	free  func() // gives back its local slots
-	leave func() // cancels what its unanswered asks may have got
-}
-
-func (c *Client) grantOf(call *wire.Call, answer *wire.Admitted, asked clock.Instant) *Grant {
-	return &Grant{&running{client: c, call: call, answer: answer, asked: asked, done: make(chan struct{})}}
+func (a *attempt) grantOf(call *wire.Call, answer *wire.Admitted, asked clock.Instant) *Grant {
+	return &Grant{&running{client: a.client, attempt: a, call: call, answer: answer, asked: asked, done: make(chan struct{})}}
 }
 
 // begin prepares a grant for its caller.
@@ -78,7 +73,7 @@ func (g *Grant) begin() *Grant {
 		r.client.warn("a grant was never released; use Client.Do, or defer Grant.Release", "target", r.call.Target)
 		r.release(Result{Outcome: OutcomeFailed}, nil)
 	}, r)
-	if r.ungated == nil {
+	if r.kept == nil {
 		first := r.extendEvery()
 		if r.answer.ConfirmAfter > 0 {
 			first = min(first, max(r.answer.ConfirmAfter, r.answer.SendWithin).Duration())
@@ -89,7 +84,7 @@ func (g *Grant) begin() *Grant {
 }
 
 // Ungated reports whether an outage let the call through without a decision. Release it like any other.
-func (g *Grant) Ungated() bool { return g.call.ungated != nil }
+func (g *Grant) Ungated() bool { return g.call.kept != nil }
 
 // Charged returns the units that were charged.
 func (g *Grant) Charged() Units { return maps.Clone(g.call.answer.Charged) }
@@ -120,7 +115,7 @@ func (g *Grant) InTime() bool {
 	r := g.call
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.isReleased || r.ungated != nil {
+	if r.isReleased || r.kept != nil {
 		return !r.isReleased
 	}
 	r.late = r.lateNow()
@@ -142,7 +137,7 @@ func (g *Grant) Run(send func(*Grant) error) error {
 		result.Outcome = OutcomeOK
 	case answer != nil:
 		// An SDK need not close a stream in which it has found an error.
-		answer.release(false)
+		answer.finish(false, false)
 	case g.Upstream() != "":
 		result = resultOfError(err)
 	}
@@ -155,8 +150,11 @@ func (g *Grant) Settle(actual Units) { g.Release(Result{Actual: actual}) }
 // Release says how the call ended. Only the first release counts. It does not block: the client repeats the release in the
 // background until it is answered, for up to 24 hours, or 30 seconds before feature level 5. If the result is invalid, the call
 // is released with its estimate, a warning is logged, and [Grant.Wait] returns the error.
-func (g *Grant) Release(result Result) {
-	g.call.release(result, nil)
+func (g *Grant) Release(result Result) { g.releaseWith(result, nil) }
+
+// releaseWith leaves to the response what the result does not say.
+func (g *Grant) releaseWith(result Result, response *wire.Response) {
+	g.call.release(result, response)
 	runtime.KeepAlive(g)
 }
 
@@ -193,7 +191,7 @@ func (r *running) release(result Result, response *wire.Response) {
 		result, response = Result{Outcome: OutcomeFailed}, nil
 	}
 	r.client.warnOfUnused(result)
-	if r.ungated != nil {
+	if r.kept != nil {
 		r.releaseUngated(result, response)
 		return
 	}
@@ -236,11 +234,11 @@ func (r *running) refuse(err error) {
 func (r *running) releaseUngated(result Result, response *wire.Response) {
 	defer close(r.done)
 	r.receipt.Status = "ungated"
-	r.ungated.free()
+	r.free()
 	// A report that cannot be made is counted and warned of.
-	_ = r.client.endUngated(r.ungated.kept, result, response)
+	_ = r.client.endUngated(r.kept, result, response)
 	if result.Outcome == OutcomeNotSent {
-		r.ungated.leave()
+		r.attempt.leave()
 	}
 }
 

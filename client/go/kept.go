@@ -24,7 +24,7 @@ type keptQueue struct {
 	waiting []*keptRelease
 	// isAwaited says that the target has answered since its last failure. The queue is then among the client's pending work.
 	isAwaited bool
-	wake      chan struct{}
+	wake      chan struct{} // gets a value when that begins, and is emptied when it ends
 }
 
 type keptRelease struct {
@@ -87,60 +87,38 @@ func (c *Client) resumeKept(target string) {
 	defer c.kept.mu.Unlock()
 	if queue := c.kept.queues[target]; queue != nil && !queue.isAwaited && c.pending.enter() {
 		queue.isAwaited = true
-		select {
-		case queue.wake <- struct{}{}:
-		default:
-		}
+		queue.wake <- struct{}{}
 	}
 }
 
 // sendKept tries one release of a target after each pause, and doubles their number for as long as all are answered.
 func (c *Client) sendKept(target string, queue *keptQueue) {
-	var (
-		tried wire.Tried
-		batch []*keptRelease
-		named time.Duration
-	)
-	for width := 0; ; {
+	for width, named := 0, time.Duration(0); ; {
 		if width == 0 {
-			c.pauseKept(queue, named)
+			// Not even an answer for the target shortens the time that a node has named.
+			sleep(c.background, named+between(pauseMin, pauseMax))
+			select {
+			case <-time.After(between(keptPauseMin, keptPauseMax)):
+			case <-queue.wake:
+			case <-c.background.Done():
+			}
 		}
-		if batch = c.takeKept(target, queue, max(width, 1)); batch == nil {
+		batch, replies := c.takeKept(target, queue, max(width, 1)), make(chan wire.Reply)
+		if batch == nil {
 			return
 		}
-		replies := make([]wire.Reply, len(batch))
-		var sending sync.WaitGroup
-		for i, release := range batch[1:] {
-			sending.Add(1)
-			go func() {
-				defer sending.Done()
-				replies[i+1] = c.tryKept(target, queue, release, new(wire.Tried))
-			}()
+		for _, release := range batch {
+			go func() { replies <- c.tryKept(target, queue, release) }()
 		}
-		replies[0] = c.tryKept(target, queue, batch[0], &tried)
-		sending.Wait()
 		width, named = min(2*max(width, 1), repeatsMax), 0
-		for _, reply := range replies {
-			if reply.Outcome != wire.Answered && reply.Outcome != wire.Declined {
+		for range batch {
+			if reply := <-replies; !reply.IsFinal() {
 				width, named = 0, max(named, retryInOf(reply))
 			}
 		}
 		if width > 0 {
-			tried = 0
 			c.resumeKept(target)
 		}
-	}
-}
-
-// pauseKept waits after a failure, for at least the time that a node has named.
-func (c *Client) pauseKept(queue *keptQueue, named time.Duration) {
-	sleep(c.background, named+between(pauseMin, pauseMax))
-	timer := time.NewTimer(between(keptPauseMin, keptPauseMax))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-queue.wake:
-	case <-c.background.Done():
 	}
 }
 
@@ -174,7 +152,7 @@ func (c *Client) stopAwaiting(queue *keptQueue) {
 
 // tryKept sends a release once. Without an answer it goes behind the others, so that one which no node takes holds up none.
 // One that is given up counts as declined.
-func (c *Client) tryKept(target string, queue *keptQueue, release *keptRelease, tried *wire.Tried) wire.Reply {
+func (c *Client) tryKept(target string, queue *keptQueue, release *keptRelease) wire.Reply {
 	age, request, done := c.kept.now().Sub(release.endedAt), release.request, wire.Done{}
 	request.RetryAfter = wire.Millis(max(request.RetryAfter.Duration()-age, 0))
 	reply := wire.Reply{Outcome: wire.Declined, Err: c.background.Err()}
@@ -184,7 +162,7 @@ func (c *Client) tryKept(target string, queue *keptQueue, release *keptRelease, 
 		// Nobody waits for it, and a slow shard must not get it twice.
 		timeout := c.options.TryTimeout << tryDoublingsMax
 		send := func() wire.Reply {
-			return c.nodes.Send(c.background, tried, wire.Request{Path: "/v1/release", Body: request, Answer: &done, Timeout: timeout})
+			return c.nodes.Send(c.background, new(wire.Tried), wire.Request{Path: "/v1/release", Body: request, Answer: &done, Timeout: timeout})
 		}
 		if reply = send(); reply.IsInvalid() {
 			c.warnOfInvalid(target, errorOf(reply))
@@ -193,14 +171,13 @@ func (c *Client) tryKept(target string, queue *keptQueue, release *keptRelease, 
 		}
 	}
 	c.warnOfIgnored(target, done.Ignored)
-	isFinal := reply.Outcome == wire.Answered || reply.Outcome == wire.Declined
-	if isFinal && reply.Err != nil {
+	if reply.IsFinal() && reply.Err != nil {
 		c.loseRelease(reply.Err)
 	}
 	k := &c.kept
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if isFinal {
+	if reply.IsFinal() {
 		k.count, k.bytes = k.count-1, k.bytes-release.bytes
 	} else {
 		queue.waiting = append(queue.waiting, release)

@@ -50,6 +50,12 @@ const (
 	stallMin = 200 * time.Millisecond
 	// A probe that fails this soon was refused. Repeating three such probes puts an outage off by little.
 	refusedWithin = 100 * time.Millisecond
+	// Callers whose refused credentials are remembered: more targets and tenants than a worker with wrong rights is likely to name.
+	refusalsMax = 256
+	// How long such a refusal counts: longer than a search among silent nodes takes to return to the one that refused.
+	refusalStands = time.Minute
+	// Attempts that are remembered as deferred without an answer: a few megabytes. One that is forgotten may be charged twice.
+	unansweredMax = 32_768
 	// The pause of a call that a spent limit holds. It need not hurry, but is back before its place expires.
 	heldMin, heldMax = 2 * time.Second, 5 * time.Second
 )

@@ -133,7 +133,7 @@ func (o Options) tlsConfig() (*tls.Config, error) {
 	}
 	config, err := wire.Files{CA: o.CAFile, Cert: o.CertFile, Key: o.KeyFile}.Config(o.Logger)
 	if err != nil {
-		return nil, invalid(err.Option, "cannot be used: %v", err)
+		return nil, invalid(err.Option, "cannot be used: %v", err.Err)
 	}
 	return config, nil
 }

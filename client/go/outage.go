@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"weir.invalid/weir/internal/clock"
 	"weir.invalid/weir/internal/outage"
 	"weir.invalid/weir/internal/wire"
 )
@@ -36,8 +37,8 @@ func (a *attempt) afterShortage() decision {
 // byMode decides a call in an outage, without asking.
 func (a *attempt) byMode(since time.Time) decision {
 	c, now := a.client, time.Now()
-	if refusal := c.refusals.Check(a.call.Target, a.call.Tenant, now); refusal != nil {
-		return decision{err: denied(refusal)}
+	if last, ok := c.refusals.Get([2]string{a.call.Target, a.call.Tenant}); ok && now.Sub(last.at) < refusalStands {
+		return decision{err: denied(last.err)}
 	}
 	target := c.shares.Target(a.call.Target)
 	// The upstreams that the call avoids come last, for when all others are ruled out.
@@ -136,16 +137,20 @@ func (a *attempt) goUngated(call *wire.Call, free func()) decision {
 	if a.isRouted() {
 		answer.Upstream, call = call.Provider(), a.withoutGrant(call)
 	}
-	r := &running{
-		client: c, call: call, answer: answer, done: make(chan struct{}),
-		ungated: &ungated{kept: c.keep(call), free: free, leave: a.leave},
-	}
-	return decision{grant: (&Grant{r}).begin()}
+	grant := a.grantOf(call, answer, clock.Instant{})
+	grant.call.kept, grant.call.free = c.keep(call), free
+	return decision{grant: grant.begin()}
+}
+
+// refusal is a node's refusal of credentials, about which another may know better.
+type refusal struct {
+	at  time.Time
+	err error
 }
 
 // answered notes that the cluster is there for a call.
 func (c *Client) answered(call wire.Attempt) {
-	c.refusals.Note(call.Target, call.Tenant, nil, time.Now())
+	c.refusals.Take([2]string{call.Target, call.Tenant})
 	c.heard(call.Target, false)
 }
 
@@ -194,8 +199,8 @@ func (c *Client) readPolicyIfDue(target string, isRouted bool) {
 			answer.Target = nil
 			c.warn("cannot read the caps that an outage would need", "target", target, "error", err)
 		}
-		if level := &c.nodes.Level; answer.Target != nil {
-			answer.Target.Policy.LacksPatterns = level.IsKnown() && !level.IsAtLeast5()
+		if answer.Target != nil {
+			answer.Target.Policy.LacksPatterns = c.nodes.Level.IsBefore5()
 		}
 		c.shares.Learn(target, answer.Target, time.Now())
 	})

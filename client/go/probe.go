@@ -106,7 +106,7 @@ func (p *prober) once(state outage.State) {
 		// Nothing was asked, so this time says nothing either.
 		p.breakers.Stalled(target, p.options.UngatedAfter, time.Now())
 	case reply.Outcome == wire.Distrusted:
-		p.refusals.Note(target, p.call.Tenant, reply.Err, time.Now())
+		p.refusals.Put([2]string{target, p.call.Tenant}, refusal{time.Now(), reply.Err})
 		p.heard(target, true)
 	case reply.Outcome != wire.Silent:
 		p.heard(target, true)

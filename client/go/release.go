@@ -142,8 +142,7 @@ func (c *Client) warnOfUnused(result Result) {
 	if result.Outcome == OutcomeNotSent && len(result.Actual) > 0 {
 		c.warnOnce("Actual is ignored with OutcomeNotSent; use OutcomeFailed for a call that has used something")
 	}
-	level := &c.nodes.Level
-	if (result.Model != "" || result.ServiceTier != "" || result.Background) && level.IsKnown() && !level.IsAtLeast5() {
+	if (result.Model != "" || result.ServiceTier != "" || result.Background) && c.nodes.Level.IsBefore5() {
 		c.warnOnce("Model, ServiceTier and Background have no effect before feature level 5; upgrade the cluster")
 	}
 }
@@ -169,11 +168,11 @@ func (c *Client) warnOfInvalid(target string, err error) {
 // sendRelease sends all of a release that the cluster takes.
 func (c *Client) sendRelease(ctx context.Context, request wire.Release, done *wire.Done) wire.Reply {
 	// The level is unknown only to a process that has nothing but a handle, and may not ask for it.
-	if level := &c.nodes.Level; (request.Response != nil || request.ConnectionFailed) && (level.IsAtLeast5() || !level.IsKnown()) {
+	if (request.Response != nil || request.ConnectionFailed) && !c.nodes.Level.IsBefore5() {
 		if reply := c.deliver(ctx, &c.releases, deliverFor, "/v1/release", request, done); !reply.NamesUnknownField() {
 			return reply
 		}
-		level.Lower()
+		c.nodes.Level.Lower()
 	}
 	request.Response, request.ConnectionFailed = provider.ForOlderCluster(request.Response), false
 	return c.deliver(ctx, &c.releases, deliverFor, "/v1/release", request, done)
@@ -193,10 +192,10 @@ type ungatedHandle struct {
 // Handle returns the text with which any process can release the call, as when its batch has ended.
 func (g *Grant) Handle() Handle {
 	r := g.call
-	if r.ungated == nil {
+	if r.kept == nil {
 		return Handle(r.answer.Grant)
 	}
-	text, _ := json.Marshal(ungatedHandle{*r.call, r.ungated.kept.SentAt.UnixMilli()})
+	text, _ := json.Marshal(ungatedHandle{*r.call, r.kept.SentAt.UnixMilli()})
 	return Handle(ungatedPrefix + base64.RawURLEncoding.EncodeToString(text))
 }
 
@@ -236,27 +235,21 @@ func (c *Client) Release(caller context.Context, handle Handle, result Result) (
 		c.warn("a release has come too late to change anything", "status", "expired")
 		return Receipt{Status: "expired"}, nil
 	}
-	if kept != nil && !c.nodes.Level.IsAtLeast5() {
-		switch reply := c.askLevel(ctx, kept.Call.Target, deliverFor); {
-		case reply.Outcome != wire.Answered && ctx.Err() != nil:
-			return Receipt{}, cmp.Or(caller.Err(), closed())
-		case reply.Outcome != wire.Answered:
-			return Receipt{}, errorOf(reply)
-		case c.nodes.Level.IsKnown() && !c.nodes.Level.IsAtLeast5():
-			// An older cluster takes one report of a call, and would charge this one as another call.
-			return Receipt{Status: "already"}, nil
-		}
-	}
-	if kept != nil {
-		c.warnOfUnused(result)
-		return Receipt{Status: "ungated"}, c.endUngated(kept, result, response)
-	}
 	reply, done := wire.Reply{Outcome: wire.Answered}, wire.Done{}
-	if response != nil {
+	if kept != nil && !c.nodes.Level.IsAtLeast5() {
+		reply = c.askLevel(ctx, kept.Call.Target, deliverFor)
+	} else if kept == nil && response != nil {
 		// A grant does not show its target. Any name will do, since the level is that of the whole cluster.
 		reply = c.learnLevel(ctx, "default", deliverFor)
 	}
-	if c.warnOfUnused(result); reply.Outcome == wire.Answered {
+	if reply.Outcome == wire.Answered {
+		if kept != nil && c.nodes.Level.IsBefore5() {
+			// An older cluster takes one report of a call, and would charge this one as another call.
+			return Receipt{Status: "already"}, nil
+		}
+		if c.warnOfUnused(result); kept != nil {
+			return Receipt{Status: "ungated"}, c.endUngated(kept, result, response)
+		}
 		reply = c.sendRelease(ctx, releaseOf(string(handle), result, response), &done)
 	}
 	if reply.Outcome != wire.Answered && ctx.Err() != nil {

@@ -43,9 +43,7 @@ func (g *Grant) Failover(call Call) (Call, bool) {
 	g.call.mu.Unlock()
 	select {
 	case <-g.call.done:
-		if failOver := g.call.receipt.FailOver; failOver != nil && *failOver {
-			isRefused = true
-		}
+		isRefused = isRefused || g.call.receipt.FailOver
 	default:
 	}
 	avoid := setOf(call.Avoid)
@@ -150,12 +148,6 @@ func (c Call) routing() (wire.Routing, error) {
 		hash.Write([]byte(routing.Affinity))
 		routing.Affinity = strconv.FormatUint(hash.Sum64(), 16)
 	}
-	labels := 0
-	for _, value := range c.Labels {
-		if value != "" {
-			labels++
-		}
-	}
 	const needs = "needs Upstreams; list those that the call can reach"
 	switch {
 	case c.Upstreams == nil && len(c.Avoid) > 0:
@@ -168,7 +160,7 @@ func (c Call) routing() (wire.Routing, error) {
 		return routing, invalid("upstreams", "is empty; list at least one, or leave it nil")
 	case c.Labels[wire.ProviderLabel] != "":
 		return routing, invalid("labels", "must not have provider together with Upstreams; list only that upstream to pin the call")
-	case labels >= wire.LabelsMax:
+	case len((&wire.Call{Labels: c.Labels}).At("any").Labels) > wire.LabelsMax:
 		return routing, invalid("labels", "must be at most %d with Upstreams, since the chosen one becomes a label", wire.LabelsMax-1)
 	}
 	return routing, cmp.Or(checkUpstreams("upstreams", routing.Upstreams), checkUpstreams("avoid", routing.Avoid))
@@ -201,16 +193,7 @@ func (a *attempt) withoutGrant(call *wire.Call) *wire.Call {
 	return &renewed
 }
 
-// routedReply gives one form to all the ways in which a cluster says that it is too old for a routed ask. One of them has the
-// status 501, and would pass for silence and let the call out ungated.
-func routedReply(reply wire.Reply) wire.Reply {
-	if !reply.NamesUnknownField() && (reply.Problem == nil || reply.Problem.Reason != "RULES_TOO_OLD") {
-		return reply
-	}
-	return cannotRoute()
-}
-
-// cannotRoute is the reply that stands for such a cluster's.
+// cannotRoute stands for the reply of a cluster that is too old for a routed ask.
 func cannotRoute() wire.Reply {
 	const detail = "upstreams need a cluster at feature level 5; upgrade all nodes and run `weir ctl upgrade`, " +
 		"or give the label provider instead"

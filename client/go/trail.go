@@ -17,6 +17,7 @@ func (a *attempt) resume() {
 		return
 	}
 	latest := a.place.Attempts[len(a.place.Attempts)-1].Attempt
+	// Only once, because two callers that continued one attempt would share one charge.
 	if sequence, ok := a.client.unanswered.Take(latest); ok {
 		a.call.Attempt.Attempt, a.sequence, a.isUnanswered = latest, sequence, true
 	}
@@ -32,7 +33,7 @@ func (a *attempt) suspend() {
 			a.cancelOwn()
 		}
 	case a.isUnanswered:
-		a.client.unanswered.Keep(a.call.Attempt.Attempt, a.sequence)
+		a.client.unanswered.Put(a.call.Attempt.Attempt, a.sequence)
 	}
 }
 

@@ -8,9 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptrace"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"weir.invalid/weir/internal/provider"
@@ -120,7 +118,7 @@ func (g granted) RoundTrip(request *http.Request) (*http.Response, error) {
 	}
 	answers := provider.EstimateOf(request.Method, hostOf(request), request.URL.RequestURI(), content).Answers
 	sender := Transport{Client: r.client, Target: r.call.Target, Base: g.base}
-	response, failure, err := sender.send(request, depart(g.grant), answers, http.RoundTripper.RoundTrip)
+	response, failure, err := sender.send(request, new(departure).leaveOn(g.grant), answers)
 	if failure != nil {
 		final(response)
 	}
@@ -179,22 +177,20 @@ func hostOf(request *http.Request) string {
 }
 
 // send releases the grant, or hands it to the response's body. The failure is set if the status is an error's.
-func (t *Transport) send(
-	request *http.Request, d *departure, answers int64, roundTrip func(http.RoundTripper, *http.Request) (*http.Response, error),
-) (response *http.Response, _ *failure, err error) {
-	var isConnecting, isConnected atomic.Bool
-	ctx := httptrace.WithClientTrace(request.Context(), &httptrace.ClientTrace{
-		GetConn: func(string) { isConnecting.Store(true) },
-		GotConn: func(httptrace.GotConnInfo) { isConnected.Store(true) },
-	})
+func (t *Transport) send(request *http.Request, d *departure, answers int64) (response *http.Response, _ *failure, err error) {
+	ctx := request.Context()
+	traced, stop := d.traced(ctx)
 	isHandedOver := false
 	// Deferred, for a Base that panics.
 	defer func() {
+		if isHandedOver {
+			return
+		}
+		stop(nil)
 		// Neither a caller who hangs up nor a shortage in this process says anything about the provider.
 		grant, isLeft := d.grant.Load(), errors.Is(ctx.Err(), context.Canceled)
 		switch {
-		case isHandedOver:
-		case !isConnected.Load() && (isConnecting.Load() || isNotConnected(err)):
+		case d.connection.Load() == nil && (d.isConnecting.Load() || isNotConnected(err)):
 			hasFailed := err != nil && !isLeft && !wire.IsShortage(err)
 			grant.Release(Result{Outcome: OutcomeNotSent, ConnectionFailed: hasFailed})
 		case isLeft && t.Client.nodes.Level.IsAtLeast5():
@@ -203,7 +199,8 @@ func (t *Transport) send(
 			grant.releaseWith(Result{}, &wire.Response{Partial: true})
 		}
 	}()
-	if response, err = roundTrip(cmp.Or(t.Base, http.DefaultTransport), request.WithContext(ctx)); err != nil {
+	response, err = cmp.Or(t.Base, http.DefaultTransport).RoundTrip(request.WithContext(traced))
+	if d.hasLeft.Store(true); err != nil {
 		return nil, nil, err
 	}
 	grant, sentAt := d.grant.Load(), *d.sentAt.Load()
@@ -217,14 +214,14 @@ func (t *Transport) send(
 		t.Client.warn("cannot read the usage in a response, so its call keeps its estimate; accept only gzip and deflate",
 			"target", t.Target, "encoding", response.Header.Get("Content-Encoding"))
 	}
-	scan := &scan{client: t.Client, grant: grant, left: response.ContentLength}
+	scan := &scan{grant: grant, stop: stop, left: response.ContentLength}
 	scan.parts = provider.NewResponse(request.Method, request.URL.Path, response.StatusCode, response.Header, time.Since(sentAt))
 	scan.parts.ExpectAnswers(answers)
 	scan.parts.AtEndpoint(request.URL.Hostname(), request.URL.Path)
 	grant.call.scan.Store(scan)
 	isHandedOver = true
 	if response.StatusCode >= 400 {
-		return response, scan.readError(response), nil
+		return response, scan.readError(ctx, response), nil
 	}
 	scan.follow(ctx, response)
 	return response, nil, nil

@@ -15,7 +15,7 @@ type Breakers struct {
 	nodes int
 
 	mu      sync.Mutex
-	targets *recent[string, *breaker]
+	targets *Recent[string, *breaker]
 }
 
 type breaker struct {
@@ -37,14 +37,14 @@ type failure struct {
 
 // NewBreakers takes the silence that is an outage, and the number of nodes.
 func NewBreakers(after time.Duration, nodes int) *Breakers {
-	return &Breakers{after: after, nodes: nodes, targets: newRecent[string, *breaker](targetsMax)}
+	return &Breakers{after: after, nodes: nodes, targets: NewRecent[string, *breaker](targetsMax)}
 }
 
 func (b *Breakers) of(target string) *breaker {
-	known, ok := b.targets.get(target)
+	known, ok := b.targets.Get(target)
 	if !ok {
 		known = &breaker{}
-		b.targets.put(target, known)
+		b.targets.Put(target, known)
 	}
 	return known
 }
@@ -210,47 +210,4 @@ func (b *Breakers) Out() (count int) {
 		}
 	}
 	return count
-}
-
-// Refusals remembers callers whose credentials a node has refused without being sure, so that an outage which others have
-// found does not let their calls through.
-type Refusals struct {
-	mu    sync.Mutex
-	known *recent[[2]string, refusal]
-}
-
-type refusal struct {
-	at  time.Time
-	err error
-}
-
-const (
-	// More targets and tenants than a worker with wrong rights is likely to name.
-	refusalsMax = 256
-	// Longer than a search among silent nodes takes to return to the one that refused.
-	refusalStands = time.Minute
-)
-
-// NewRefusals knows none.
-func NewRefusals() *Refusals { return &Refusals{known: newRecent[[2]string, refusal](refusalsMax)} }
-
-// Note remembers a refusal, or with nil forgets it.
-func (r *Refusals) Note(target, tenant string, err error, now time.Time) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if key := [2]string{target, tenant}; err == nil {
-		r.known.remove(key)
-	} else {
-		r.known.put(key, refusal{now, err})
-	}
-}
-
-// Check returns the refusal that still stands, or nil.
-func (r *Refusals) Check(target, tenant string, now time.Time) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if known, ok := r.known.get([2]string{target, tenant}); ok && now.Sub(known.at) < refusalStands {
-		return known.err
-	}
-	return nil
 }

@@ -3,12 +3,12 @@
 //
 // [Breakers] say when the silence of a target has become an outage. [Spent] then holds the calls that a limit of our own is
 // known to have no room for, [Shares] decide the others in the local mode, and [Ungated] keeps what went out for its report.
-// [Unanswered] lets a call that was deferred in a silence go on under the same attempt. [Candidates] and [Drawn] find
-// the upstream of a routed call.
+// [Candidates] and [Drawn] find the upstream of a routed call.
 package outage
 
 import (
 	"container/list"
+	"sync"
 	"time"
 )
 
@@ -45,8 +45,9 @@ const (
 	ResponseBytesMax = 8 << 20
 )
 
-// recent keeps the values that were put last.
-type recent[K comparable, V any] struct {
+// Recent keeps the values that were put last.
+type Recent[K comparable, V any] struct {
+	mu    sync.Mutex
 	size  int
 	byKey map[K]*list.Element
 	byAge list.List
@@ -57,30 +58,46 @@ type entry[K comparable, V any] struct {
 	value V
 }
 
-func newRecent[K comparable, V any](size int) *recent[K, V] {
-	return &recent[K, V]{size: size, byKey: map[K]*list.Element{}}
+// NewRecent takes the number of values to keep.
+func NewRecent[K comparable, V any](size int) *Recent[K, V] {
+	return &Recent[K, V]{size: size, byKey: map[K]*list.Element{}}
 }
 
-func (r *recent[K, V]) get(key K) (value V, isKnown bool) {
+// Get returns the value of a key, or zero.
+func (r *Recent[K, V]) Get(key K) (value V, isKnown bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if element, ok := r.byKey[key]; ok {
 		return element.Value.(entry[K, V]).value, true
 	}
 	return value, false
 }
 
-func (r *recent[K, V]) put(key K, value V) {
-	r.remove(key)
+// Put sets the value of a key, and forgets the oldest if there are too many.
+func (r *Recent[K, V]) Put(key K, value V) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.take(key)
 	r.byKey[key] = r.byAge.PushBack(entry[K, V]{key, value})
 	if len(r.byKey) > r.size {
-		r.remove(r.byAge.Front().Value.(entry[K, V]).key)
+		r.take(r.byAge.Front().Value.(entry[K, V]).key)
 	}
 }
 
-func (r *recent[K, V]) remove(key K) {
-	if element, ok := r.byKey[key]; ok {
-		r.byAge.Remove(element)
+// Take is Get, and also forgets the key.
+func (r *Recent[K, V]) Take(key K) (value V, isKnown bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.take(key)
+}
+
+func (r *Recent[K, V]) take(key K) (value V, isKnown bool) {
+	element, isKnown := r.byKey[key]
+	if isKnown {
+		value = r.byAge.Remove(element).(entry[K, V]).value
 		delete(r.byKey, key)
 	}
+	return value, isKnown
 }
 
 func later(a, b time.Time) time.Time {

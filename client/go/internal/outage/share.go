@@ -20,7 +20,7 @@ type Shares struct {
 	share float64
 
 	mu      sync.Mutex
-	targets *recent[string, *shares]
+	targets *Recent[string, *shares]
 }
 
 type shares struct {
@@ -46,7 +46,7 @@ type bucketKey struct {
 
 // NewShares takes the client's share of each cap, above 0 and at most 1.
 func NewShares(share float64) *Shares {
-	return &Shares{share: share, targets: newRecent[string, *shares](sharesMax)}
+	return &Shares{share: share, targets: NewRecent[string, *shares](sharesMax)}
 }
 
 // WantsPolicy reports whether the caller should read the target's policy now, to have it in the next outage. The read must
@@ -54,14 +54,14 @@ func NewShares(share float64) *Shares {
 func (s *Shares) WantsPolicy(target string, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	known, ok := s.targets.get(target)
+	known, ok := s.targets.Get(target)
 	if !ok {
 		known = &shares{occupied: map[string]int64{}}
 	} else if now.Before(known.readAgainAt) {
 		return false
 	}
 	known.readAgainAt = now.Add(policyRefresh)
-	s.targets.put(target, known)
+	s.targets.Put(target, known)
 	return true
 }
 
@@ -69,7 +69,7 @@ func (s *Shares) WantsPolicy(target string, now time.Time) bool {
 func (s *Shares) Learn(target string, read *wire.Target, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	known, ok := s.targets.get(target)
+	known, ok := s.targets.Get(target)
 	if !ok {
 		return
 	}
@@ -95,7 +95,7 @@ func (s *Shares) Learn(target string, read *wire.Target, now time.Time) {
 func (s *Shares) Target(target string) *wire.Target {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if known, ok := s.targets.get(target); ok {
+	if known, ok := s.targets.Get(target); ok {
 		return known.target
 	}
 	return nil
@@ -112,7 +112,7 @@ type Taken struct {
 func (s *Shares) Take(call *wire.Call, since, now time.Time) Taken {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	known, ok := s.targets.get(call.Target)
+	known, ok := s.targets.Get(call.Target)
 	if !ok || known.target == nil {
 		return Taken{Never: true}
 	}

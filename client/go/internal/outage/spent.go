@@ -19,9 +19,9 @@ type Spent struct {
 	seed maphash.Seed
 
 	mu       sync.Mutex
-	calls    *recent[uint64, Hold] // an entry stays after its time, to show that the call is no new one
-	accounts *recent[uint64, account]
-	scopes   *recent[string, []scope] // by target, the limits that have shown to be spent
+	calls    *Recent[uint64, Hold] // an entry stays after its time, to show that the call is no new one
+	accounts *Recent[uint64, account]
+	scopes   *Recent[string, []scope] // by target, the limits that have shown to be spent
 }
 
 // Hold says why a call cannot go out ungated.
@@ -51,9 +51,9 @@ type scope struct{ limit, each, only string }
 func NewSpent() *Spent {
 	return &Spent{
 		seed:     maphash.MakeSeed(),
-		calls:    newRecent[uint64, Hold](spentMax),
-		accounts: newRecent[uint64, account](spentMax),
-		scopes:   newRecent[string, []scope](targetsMax),
+		calls:    NewRecent[uint64, Hold](spentMax),
+		accounts: NewRecent[uint64, account](spentMax),
+		scopes:   NewRecent[string, []scope](targetsMax),
 	}
 }
 
@@ -75,10 +75,10 @@ func (s *Spent) accountKeys(call *wire.Call, of scope) []uint64 {
 }
 
 func (s *Spent) eachAccount(call *wire.Call, visit func(key uint64, known account)) {
-	scopes, _ := s.scopes.get(call.Target)
+	scopes, _ := s.scopes.Get(call.Target)
 	for _, of := range scopes {
 		for _, key := range s.accountKeys(call, of) {
-			if known, ok := s.accounts.get(key); ok {
+			if known, ok := s.accounts.Get(key); ok {
 				visit(key, known)
 			}
 		}
@@ -94,7 +94,7 @@ func (s *Spent) Declined(counted []*wire.Call, answer *wire.Problem, now time.Ti
 	own := answer.OwnLimit
 	// Reservations end with their calls, and show nothing about the time of an outage.
 	if own == nil || answer.IsReserved() {
-		s.calls.remove(s.callKey(call))
+		s.calls.Take(s.callKey(call))
 		return time.Time{}
 	}
 	wait := answer.EarliestIn.Duration()
@@ -108,9 +108,9 @@ func (s *Spent) Declined(counted []*wire.Call, answer *wire.Problem, now time.Ti
 	cause := Cause{answer.Limit, cmp.Or(answer.RefuseWith, own.RefuseWith), own.Credit, own.Restored}
 	if own.Credit && answer.Reason != "DEFERRED" {
 		// Only its account holds a call that credit has rejected, so that any admission after a top-up frees it.
-		s.calls.remove(s.callKey(call))
+		s.calls.Take(s.callKey(call))
 	} else {
-		s.calls.put(s.callKey(call), Hold{cause, now.Add(wait), rejects, isClosed})
+		s.calls.Put(s.callKey(call), Hold{cause, now.Add(wait), rejects, isClosed})
 	}
 
 	waits := [...]time.Duration{wait, wait}
@@ -123,16 +123,16 @@ func (s *Spent) Declined(counted []*wire.Call, answer *wire.Problem, now time.Ti
 	for _, call := range counted {
 		for at, key := range s.accountKeys(call, of) {
 			hold := Hold{cause, now.Add(waits[at]), rejects, isClosed}
-			if known, ok := s.accounts.get(key); ok && now.Before(known.Until) && !known.IsClosed {
+			if known, ok := s.accounts.Get(key); ok && now.Before(known.Until) && !known.IsClosed {
 				// Calls that have a place are still deferred when the queue is full.
 				hold.Until, hold.Rejects = later(hold.Until, known.Until), rejects || known.Rejects
 			}
-			s.accounts.put(key, account{hold, own.Dimension, now})
+			s.accounts.Put(key, account{hold, own.Dimension, now})
 		}
 	}
-	scopes, _ := s.scopes.get(call.Target)
+	scopes, _ := s.scopes.Get(call.Target)
 	scopes = append(slices.DeleteFunc(scopes, func(known scope) bool { return known.limit == of.limit }), of)
-	s.scopes.put(call.Target, scopes[max(len(scopes)-scopesMax, 0):])
+	s.scopes.Put(call.Target, scopes[max(len(scopes)-scopesMax, 0):])
 	return now.Add(wait)
 }
 
@@ -141,10 +141,10 @@ func (s *Spent) Declined(counted []*wire.Call, answer *wire.Problem, now time.Ti
 func (s *Spent) Admitted(call *wire.Call, charged map[string]int64, decidedAt time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.calls.remove(s.callKey(call))
+	s.calls.Take(s.callKey(call))
 	s.eachAccount(call, func(key uint64, known account) {
 		if known.learnedAt.Before(decidedAt) && (known.dimension == "" || charged[known.dimension] > 0) {
-			s.accounts.remove(key)
+			s.accounts.Take(key)
 		}
 	})
 }
@@ -163,7 +163,7 @@ func (s *Spent) Holds(call *wire.Call, ticketUntil, now time.Time) (longest Hold
 			}
 		}
 	}
-	last, wasAnswered := s.calls.get(s.callKey(call))
+	last, wasAnswered := s.calls.Get(s.callKey(call))
 	wasDeferred := wasAnswered && !last.Rejects
 	consider(last)
 	consider(Hold{Cause: last.Cause, Until: ticketUntil})

@@ -7,6 +7,7 @@ package wire
 
 import (
 	"encoding/json"
+	"maps"
 	"strconv"
 	"time"
 )
@@ -65,11 +66,8 @@ type Call struct {
 // Bound returns a new map with the upper bound of each dimension.
 func (c *Call) Bound() map[string]int64 {
 	bound := make(map[string]int64, len(c.Cost))
-	for _, units := range []map[string]int64{c.Cost, c.CostMax} {
-		for dimension, amount := range units {
-			bound[dimension] = amount
-		}
-	}
+	maps.Copy(bound, c.Cost)
+	maps.Copy(bound, c.CostMax)
 	return bound
 }
 
@@ -183,7 +181,7 @@ type Done struct {
 	Status    string      `json:"status"`
 	Verdict   string      `json:"verdict"`
 	RetryIn   Millis      `json:"retry_in_ms"`
-	FailOver  *bool       `json:"fail_over"`
+	FailOver  bool        `json:"fail_over"`
 	PriceUSD  json.Number `json:"price_usd"`
 	Estimated string      `json:"estimated"`
 	Ignored   []string    `json:"ignored"`

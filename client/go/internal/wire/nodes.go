@@ -69,6 +69,9 @@ type Reply struct {
 	Err     error
 }
 
+// IsFinal reports whether the cluster has answered or declined the request, so that no other node need be asked.
+func (r Reply) IsFinal() bool { return r.Outcome == Answered || r.Outcome == Declined }
+
 // Nodes sends requests to the node that answered last. It is safe for concurrent use.
 type Nodes struct {
 	// Level follows their answers.
@@ -188,10 +191,10 @@ func (n *Nodes) Send(ctx context.Context, tried *Tried, request Request) Reply {
 		}
 	}
 	reply := n.SendTo(ctx, node, request)
-	if reply.Outcome == Answered || reply.Outcome == Declined {
+	if reply.IsFinal() {
 		n.measure(time.Since(dueAt))
 	}
-	if (reply.Outcome == Silent || reply.Outcome == Distrusted || reply.Outcome == Busy) && ctx.Err() == nil {
+	if !reply.IsFinal() && reply.Outcome != Short && ctx.Err() == nil {
 		// Of many requests that fail together, only the first moves on.
 		n.preferred.CompareAndSwap(int32(node), int32((node+1)%len(n.urls)))
 	}
@@ -212,18 +215,15 @@ func (n *Nodes) SendTo(ctx context.Context, node int, request Request) Reply {
 }
 
 func (n *Nodes) await(ctx context.Context, node int, request Request) Reply {
+	if ctx.Err() != nil {
+		return Reply{Err: errors.New("the request was not sent")}
+	}
 	// The exchange may outlast this call, so it has a context and an answer of its own.
 	open, hangUp := context.WithCancel(n.open)
-	outgoing, err := n.request(open, n.urls[node]+request.Path, request.Body)
-	if err != nil || ctx.Err() != nil {
+	outgoing, err := n.request(open, n.urls[node], request)
+	if err != nil {
 		hangUp()
-		if err == nil {
-			return Reply{Err: errors.New("the request was not sent")}
-		}
 		return Reply{Outcome: Declined, Problem: &Problem{Status: 400, Reason: "MALFORMED", Detail: err.Error()}, Err: err}
-	}
-	if request.Asks > 0 {
-		outgoing.Header.Set("Weir-Asks", strconv.Itoa(request.Asks))
 	}
 	answer, replies := reflect.New(reflect.TypeOf(request.Answer).Elem()), make(chan Reply, 1)
 	go func() {
@@ -231,15 +231,13 @@ func (n *Nodes) await(ctx context.Context, node int, request Request) Reply {
 		hangUp()
 		replies <- reply
 	}()
-	timer := time.NewTimer(request.Timeout)
-	defer timer.Stop()
 	select {
 	case reply := <-replies:
 		reflect.ValueOf(request.Answer).Elem().Set(answer.Elem())
 		return reply
 	case <-ctx.Done():
 	case <-request.Interruption:
-	case <-timer.C:
+	case <-time.After(request.Timeout):
 	}
 	if ctx.Err() != nil {
 		hangUp()
@@ -286,27 +284,27 @@ func (n *Nodes) exchange(request *http.Request, answer Answer) Reply {
 	return reply
 }
 
-func (n *Nodes) request(ctx context.Context, url string, body any) (*http.Request, error) {
-	method, content := http.MethodGet, io.Reader(nil)
-	if body != nil {
-		text, err := json.Marshal(body)
+func (n *Nodes) request(ctx context.Context, url string, request Request) (*http.Request, error) {
+	method, content, header := http.MethodGet, io.Reader(nil), http.Header{"User-Agent": {"weir-go"}}
+	if request.Body != nil {
+		text, err := json.Marshal(request.Body)
 		if err != nil {
 			return nil, err
 		}
 		method, content = http.MethodPost, bytes.NewReader(text)
+		header.Set("Content-Type", "application/json")
 	}
-	request, err := http.NewRequestWithContext(ctx, method, url, content)
-	if err != nil {
-		return nil, err
-	}
-	request.Header.Set("User-Agent", "weir-go")
-	if body != nil {
-		request.Header.Set("Content-Type", "application/json")
+	if request.Asks > 0 {
+		header.Set("Weir-Asks", strconv.Itoa(request.Asks))
 	}
 	if n.token != "" {
-		request.Header.Set("Authorization", "Bearer "+n.token)
+		header.Set("Authorization", "Bearer "+n.token)
 	}
-	return request, nil
+	outgoing, err := http.NewRequestWithContext(ctx, method, url+request.Path, content)
+	if err == nil {
+		outgoing.Header = header
+	}
+	return outgoing, err
 }
 
 func replyOf(status int, text []byte, answer Answer) Reply {

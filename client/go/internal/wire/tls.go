@@ -32,8 +32,6 @@ type FileError struct {
 	Err    error
 }
 
-func (e *FileError) Error() string { return e.Err.Error() }
-
 type credentials struct {
 	authorities *x509.CertPool
 	certificate tls.Certificate
