@@ -7,10 +7,10 @@
  */
 
 import { NAME_BYTES_MAX, OUTPUT_DEPTH_MAX, SEARCH_QUERIES_MAX } from "../limits.js";
-import { objectOf, textOf, type Json } from "../util/index.js";
+import { objectOf, own, textOf, type Json } from "../util/index.js";
 import { emptyObject, Excerpt } from "./excerpt.js";
 import { unescaped, type Sink, type Token } from "./lexer.js";
-import { hasNoNewText, placeAtTop, placeWithin, TextSize, type Place } from "./output.js";
+import { hasNoNewText, placeOf, TextSize, type Container, type Place } from "./output.js";
 import { isWord, namesTier, tierIn } from "./redact.js";
 import { addExtra, countsAnything, INVOCATION_METRICS, isExtra, mayHoldUsage, merge, usageIn } from "./usage.js";
 import { Choices } from "./usage/choices.js";
@@ -21,20 +21,33 @@ const LAST_EVENTS =
   /^(message_stop|response\.(completed|incomplete|failed)|interaction\.completed?|(transcript\.text|speech\.audio)\.done|image_(generation|edit)\.completed)$/;
 /** Fields that tell why a model has stopped. */
 const STOP_REASONS = ["finish_reason", "finishReason", "stop_reason", "stopReason"];
-/** Objects in an event that describe the whole answer. */
-const ANSWERS = ["message", "response", "interaction"];
-/** Lists of the alternative answers to one request. */
-const CHOICES = ["choices", "candidates", "generations"];
-/** The containers from such a list to Gemini's searches. The first is a choice, which has no name. */
-const TO_QUERIES = ["", "groundingMetadata", "webSearchQueries"];
-/** The containers from such a list to a source that is a place in Google Maps. */
-const TO_MAPS = ["", "groundingMetadata", "groundingChunks", "", "maps"];
 
-interface Container {
-  readonly name: string;
-  readonly isArray: boolean;
-  readonly place: Place;
-}
+/**
+ * The containers that matter apart from output, by their parent's role and their own name. The items of an array have no
+ * name, and the name of an array ends in `[]`.
+ */
+const ROLES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+  document: {
+    // Objects in an event that describe the whole answer.
+    message: "answer",
+    response: "answer",
+    interaction: "answer",
+    "choices[]": "choices",
+    "candidates[]": "choices",
+    "generations[]": "choices",
+    "output[]": "output",
+  },
+  choices: { "": "choice" },
+  // Gemini's searches, and its sources that are places in Google Maps.
+  choice: { groundingMetadata: "grounding" },
+  grounding: { "webSearchQueries[]": "queries", "groundingChunks[]": "sources" },
+  sources: { "": "source" },
+  source: { maps: "maps" },
+  // The calls of tools in OpenAI's Responses API.
+  answer: { "output[]": "output" },
+  output: { "": "item" },
+  item: { action: "action", environment: "environment" },
+};
 
 /** What is known of the document that is being read. */
 class Document {
@@ -57,8 +70,7 @@ export class Finder implements Sink {
   model: string | undefined;
   serviceTier: string | undefined;
   outputBytes = 0;
-  /** The most calls of each tool that one event has listed. Each list repeats the earlier ones. */
-  readonly searchCounts = new Map<string, number>();
+  readonly searches = new Searches();
   /** Gemini's search queries, of which Google bills each different one once. Only their number is passed on. */
   readonly queries = new Set<string>();
   /** True if Gemini's answer rests on Google Maps, which has a fee. */
@@ -93,8 +105,6 @@ export class Finder implements Sink {
   #field = "";
   #excerpt: Excerpt | undefined;
   #excerptField = "";
-  /** The count of the list of items that is open. */
-  #searches: Searches | undefined;
 
   constructor(expectsError: boolean, keepsQuotes: boolean) {
     [this.expectsError, this.#keepsQuotes] = [expectsError, keepsQuotes];
@@ -106,13 +116,7 @@ export class Finder implements Sink {
       this.#keep(this.#excerpt);
       return true;
     }
-    if (this.#searches) {
-      if (token !== "close" || !this.#searches.isAtTop()) return this.#searches.take(token, raw, this.extras);
-      this.#searches.raise(this.searchCounts);
-      this.#searches = undefined;
-      return true;
-    }
-    const [field, place] = [this.#field, this.#nextPlace()];
+    const [field, place] = [this.#field, placeOf(this.#field, this.#open.at(-1))];
     this.#field = token === "key" ? raw : "";
     if (token === "{") return this.#openObject(field, place);
     if (token === "[") return this.#openArray(field, place);
@@ -124,7 +128,7 @@ export class Finder implements Sink {
   }
 
   pass(part: string): void {
-    const place = this.#excerpt ? "elsewhere" : this.#nextPlace();
+    const place = this.#excerpt ? "elsewhere" : placeOf(this.#field, this.#open.at(-1));
     if (place === "generated" || place === "whole") this.#document?.output.add(part);
   }
 
@@ -132,15 +136,13 @@ export class Finder implements Sink {
   breakOff(): void {
     if (this.#excerpt && !this.#excerpt.isUsage) this.#keep(this.#excerpt);
     if (this.#open.length > 0) this.#countOutput();
-    [this.#excerpt, this.#searches, this.#open, this.#field] = [undefined, undefined, [], ""];
+    [this.#excerpt, this.#open, this.#field] = [undefined, [], ""];
     this.#isInArray = this.#isInErrors = false;
   }
 
-  /** The items of an array have the array's place. */
-  #nextPlace(): Place {
-    const inner = this.#open.at(-1);
-    if (!inner || inner.isArray) return inner?.place ?? "elsewhere";
-    return this.#open.length === 1 ? placeAtTop(this.#field) : placeWithin(this.#field, inner);
+  /** That of the innermost open container. */
+  get #role(): string | undefined {
+    return this.#open.at(-1)?.role;
   }
 
   /** True in a document, or in an object directly in it. */
@@ -149,18 +151,12 @@ export class Finder implements Sink {
   }
 
   #describesAnswer(): boolean {
-    return this.#open.length === 1 || (this.#isNearTop() && ANSWERS.includes(this.#open[1]?.name ?? ""));
-  }
-
-  /** True so many steps along a path: 1 is in a choice, and by default 3 is in the list of its queries. */
-  #isAlongChoice(steps: number, path = TO_QUERIES): boolean {
-    if (this.#open.length !== steps + 2 || !CHOICES.includes(this.#open[1]?.name ?? "")) return false;
-    return this.#open.slice(2).every((it, step) => it.name === path[step]);
+    return this.#role === "document" || this.#role === "answer";
   }
 
   /** The usage of a choice counts only while the answer as a whole has none. */
   #keepUsage(document: Document, usage: Json): void {
-    const isOfChoice = this.#isAlongChoice(1);
+    const isOfChoice = this.#role === "choice";
     if (isOfChoice && !this.isUsageOfChoices && Object.keys(this.usage).length > 0) return;
     if (this.isUsageOfChoices && !isOfChoice) this.usage = emptyObject();
     this.isUsageOfChoices = isOfChoice;
@@ -187,9 +183,7 @@ export class Finder implements Sink {
     if (this.#open.length === 0) return !this.#isInArray && (this.#isInArray = this.hasSeveral = true);
     if (this.#isInErrors) return false;
     if (this.#open.length === 1 && field === "errors") return (this.#isInErrors = true);
-    if (field !== "output" || !this.#describesAnswer()) return this.#enter(field, true, place);
-    this.#searches = new Searches();
-    return true;
+    return this.#enter(field, true, place);
   }
 
   #openObject(field: string, place: Place): boolean {
@@ -199,10 +193,10 @@ export class Finder implements Sink {
     } else if (isDocument) {
       this.hasSeveral ||= this.#document !== undefined;
       this.#document = new Document();
-      this.#open.push({ name: "", isArray: false, place: "leads" });
+      this.#open.push({ name: "", isArray: false, place: "leads", role: "document" });
     } else if (field === "tool_usage" && this.#describesAnswer()) {
       [this.#excerpt, this.#excerptField] = [new Excerpt("tools", false), field];
-    } else if (this.#isNearTop() ? mayHoldUsage(field) : field === "usage" && this.#isAlongChoice(1)) {
+    } else if (this.#isNearTop() ? mayHoldUsage(field) : field === "usage" && this.#role === "choice") {
       // Moonshot's streams have it only in a choice.
       [this.#excerpt, this.#excerptField] = [new Excerpt("usage", false), field];
     } else {
@@ -216,17 +210,18 @@ export class Finder implements Sink {
     // Ollama has its text in `response`, and others the whole answer, which repeats the output.
     const leads = this.#open.length <= OUTPUT_DEPTH_MAX && !(name === "response" && given === "generated");
     const place = leads ? given : "elsewhere";
-    const steps = this.#open.length - 2;
-    const leadsToGrounding = [TO_QUERIES, TO_MAPS].some((it) => name === it[steps] && this.#isAlongChoice(steps, it));
-    if (place === "elsewhere" && (isArray || this.#open.length > 1) && !leadsToGrounding) return false;
-    this.#open.push({ name, isArray, place });
-    if (this.#isAlongChoice(1)) this.choices.open();
-    this.hasMaps ||= this.#isAlongChoice(TO_MAPS.length, TO_MAPS);
+    const role = own(own(ROLES, this.#role ?? ""), isArray ? `${name}[]` : name);
+    if (place === "elsewhere" && (isArray || this.#open.length > 1) && !role) return false;
+    this.#open.push({ name, isArray, place, role });
+    if (role === "choice") this.choices.open();
+    this.searches.open(role);
+    this.hasMaps ||= role === "maps";
     return true;
   }
 
   #close(): void {
-    if (this.#isAlongChoice(1)) this.choices.close();
+    if (this.#role === "choice") this.choices.close();
+    this.searches.close(this.#role);
     if (this.#isInErrors) {
       this.#isInErrors = false;
     } else if (!this.#open.pop()) {
@@ -248,17 +243,19 @@ export class Finder implements Sink {
 
   #atom(field: string, raw: string): void {
     if (raw === "DONE" && this.#open.length === 0 && this.#isInArray) this.progress = "finished";
-    else if (field === "index" && this.#isAlongChoice(1)) this.choices.index = Number(raw) || 0;
+    else if (field === "index" && this.#role === "choice") this.choices.index = Number(raw) || 0;
     // Only an event has the answer one level down. A plain answer says by its status whether it has ended.
-    else if (field === "background" && this.#open.length > 1)
-      this.isDetached ||= raw === "true" && this.#describesAnswer();
+    else if (field === "background" && this.#role === "answer") this.isDetached ||= raw === "true";
   }
 
   #text(field: string, raw: string): void {
     const inner = this.#open.at(-1);
     if (!inner || this.#isInErrors) return;
+    if (field === "type") this.searches.noteType(inner.role, raw, this.extras);
+    // A tool's reason to stop is not the model's.
+    if (inner.role === "item" || inner.role === "action" || inner.role === "environment") return;
     if (raw !== "" && raw !== "null" && STOP_REASONS.includes(field)) this.#hasStopped = this.choices.hasStopped = true;
-    if (raw !== "" && this.#isAlongChoice(3)) this.#addQuery(unescaped(raw));
+    if (raw !== "" && this.#role === "queries") this.#addQuery(unescaped(raw));
     if (field === "latency" && raw === "optimized" && this.#isNearTop()) addExtra(this.extras, "optimized_latency");
     // Bedrock's Converse has the tier in an object.
     if (field === "type" && inner.name === "serviceTier" && this.#isNearTop()) this.#answerText(inner.name, raw);

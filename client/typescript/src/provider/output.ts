@@ -21,17 +21,24 @@ const WITHIN = {
   ),
 };
 
-/** The place of a field of an event itself. */
-export function placeAtTop(field: string): Place {
-  return AT_TOP.generated.has(field) ? "generated" : AT_TOP.leads.has(field) ? "leads" : "elsewhere";
+/** An object or an array that is open. */
+export interface Container {
+  readonly name: string;
+  readonly isArray: boolean;
+  readonly place: Place;
+  /** `document` for an event itself. The finder names the others that it looks for. */
+  readonly role: string | undefined;
 }
 
-export function placeWithin(field: string, parent: { readonly name: string; readonly place: Place }): Place {
-  if (parent.place === "elsewhere" || parent.place === "whole") return parent.place;
-  if (WITHIN.generated.has(field)) return "generated";
+/** The place of a field's value. The items of an array have the array's. */
+export function placeOf(field: string, parent: Container | undefined): Place {
+  if (!parent) return "elsewhere";
+  if (parent.isArray || parent.place === "elsewhere" || parent.place === "whole") return parent.place;
+  const names = parent.role === "document" ? AT_TOP : WITHIN;
+  if (names.generated.has(field)) return "generated";
   // Cohere wraps each piece in a message. Beside a `delta`, Perplexity repeats the whole one.
-  if (WITHIN.leads.has(field) || (field === "message" && parent.name === "delta")) return "leads";
-  return field === "args" ? "whole" : "elsewhere";
+  if (names.leads.has(field) || (field === "message" && parent.name === "delta")) return "leads";
+  return field === "args" && names === WITHIN ? "whole" : "elsewhere";
 }
 
 /** True for an event that repeats earlier output, or has sound or an image in base64. */

@@ -7,7 +7,7 @@ import {
   NAME_BYTES_MAX,
   OLD_USAGE_BYTES_MAX,
 } from "../limits.js";
-import { byteLength, isObject, numberOf, objectOf, parsed, utf8, type Json } from "../util/index.js";
+import { byteLength, isObject, listOf, numberOf, objectOf, parsed, utf8, type Json } from "../util/index.js";
 import { countsTokens, isAboutLimits, tierIn, withoutKeys } from "./redact.js";
 import { Scanner, type Found } from "./scanner.js";
 import { shrink, usageText } from "./usage.js";
@@ -106,8 +106,6 @@ export function errorInStream(error: unknown): string | undefined {
 const only = (value: unknown, ...names: string[]): Json =>
   Object.fromEntries(names.map((name) => [name, objectOf(value)[name]]));
 
-const itemsOf = (value: unknown): unknown[] => (Array.isArray(value) ? value : []);
-
 /** The response behind an SDK's answer, or behind the list of a stream's events, if it tells the usage. */
 export function responseOfAnswer(answer: unknown): ProviderResponse | undefined {
   const parts = (Array.isArray(answer) ? answer : [answer]).flatMap((it: unknown) =>
@@ -117,11 +115,11 @@ export function responseOfAnswer(answer: unknown): ProviderResponse | undefined 
   const told = parts.map((it) => ({
     ...only(it, "usage", "usageMetadata", "usage_info", "tool_usage", "model", "modelVersion", "service_tier"),
     meta: only(it.meta, "billed_units"),
-    choices: itemsOf(it.choices).map((choice) => only(choice, "index", "usage")),
-    candidates: itemsOf(it.candidates).map((candidate) => ({
+    choices: listOf(it.choices).map((choice) => only(choice, "index", "usage")),
+    candidates: listOf(it.candidates).map((candidate) => ({
       groundingMetadata: only(objectOf(candidate).groundingMetadata, "webSearchQueries", "groundingChunks"),
     })),
-    output: itemsOf(it.output).map((item) => ({ ...only(item, "type"), action: only(objectOf(item).action, "type") })),
+    output: listOf(it.output).map((item) => ({ ...only(item, "type"), action: only(objectOf(item).action, "type") })),
   }));
   const { usage, partial, model, service_tier } = scanned(200, told);
   return usage === undefined ? undefined : { status: 200, partial, usage, model, service_tier };

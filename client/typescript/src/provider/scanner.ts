@@ -10,7 +10,6 @@ import { Frames } from "./frames.js";
 import { Lexer } from "./lexer.js";
 import { message } from "./redact.js";
 import { addOutside, usageText } from "./usage.js";
-import { addSearches } from "./usage/searches.js";
 
 /** Enough of a line to tell `data:` and `event: error` from all others. */
 const LINE_START_CHARS = 16;
@@ -76,7 +75,7 @@ export class Scanner {
   finish(hasEnded: boolean): Found {
     this.#finder.breakOff();
     const { progress, error, usage, model, serviceTier, outputBytes, hasSeveral } = this.#finder;
-    addSearches(usage, this.#finder.searchCounts);
+    this.#finder.searches.addTo(usage);
     const fits = addOutside(usage, this.#finder);
     // The usage of one choice lacks the output of the others.
     const lacksChoices = this.#finder.isUsageOfChoices && this.#finder.choices.areSeveral();

@@ -2,6 +2,7 @@
 
 import { EXTRAS_MAX, USAGE_BYTES_MAX, USAGE_FIELDS_MAX } from "../limits.js";
 import { byteLength, isObject, objectOf, type Json } from "../util/index.js";
+import type { Finder } from "./finder.js";
 
 /** Only the last event of Bedrock's `invoke-with-response-stream` has this field. */
 export const INVOCATION_METRICS = "amazon-bedrock-invocationMetrics";
@@ -48,16 +49,8 @@ export function addExtra(extras: Set<string>, name: string): void {
   if (extras.size < EXTRAS_MAX) extras.add(/^[\w-]{1,48}$/.test(name) ? name : "other");
 }
 
-/** What an answer has told of its use outside its usage object. */
-interface Outside {
-  readonly queries: ReadonlySet<string>;
-  readonly hasMaps: boolean;
-  readonly tools: Json | undefined;
-  readonly extras: ReadonlySet<string>;
-}
-
 /** Adds the use that an answer has told outside its usage object, unless that is empty. False if not all of both fits. */
-export function addOutside(usage: Json, { queries, hasMaps, tools, extras }: Outside): boolean {
+export function addOutside(usage: Json, { queries, hasMaps, tools, extras }: Finder): boolean {
   if (Object.keys(usage).length === 0) return true;
   if (queries.size > 0) usage.web_search_queries ??= queries.size;
   if (hasMaps) usage.maps_requests ??= 1;

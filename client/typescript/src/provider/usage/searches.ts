@@ -1,63 +1,48 @@
 /** Counts the searches and runs of code in OpenAI's Responses API, which are billed but missing from its usage object. */
 
 import { isObject, type Json } from "../../util/index.js";
-import type { Token } from "../lexer.js";
 import { addExtra, merge } from "../usage.js";
 
 /** The tools that have a fee. The type of a call's item is the name with `_call`. */
 const TOOLS = ["web_search", "file_search", "code_interpreter"];
 
-/** The searches among the items of one `output`. */
 export class Searches {
-  readonly #counts = new Map<string, number>();
-  #depth: "list" | "item" | "action" | "environment" = "list";
-  /** The field whose value comes next. */
-  #field = "";
+  /** The calls of each tool in the open list of items. */
+  readonly #listed = new Map<string, number>();
+  /** The most that one list has had, since each repeats the earlier ones. */
+  readonly #most = new Map<string, number>();
   /** The tool that the open item calls. */
   #tool: string | undefined;
   /** True if the open item's action is no search. Opening a page and finding text in it have no fee. */
   #isFree = false;
 
-  /** True if the next `close` ends the list. */
-  isAtTop(): boolean {
-    return this.#depth === "list";
+  open(role: string | undefined): void {
+    if (role === "output") this.#listed.clear();
+    if (role === "item") [this.#tool, this.#isFree] = [undefined, false];
   }
 
-  /** Raises the counts of earlier lists to those of this one, which repeats them. */
-  raise(most: Map<string, number>): void {
-    for (const [tool, count] of this.#counts) most.set(tool, Math.max(most.get(tool) ?? 0, count));
+  /** Takes the field `type` of a container with this role. */
+  noteType(role: string | undefined, type: string, extras: Set<string>): void {
+    if (role === "item") this.#tool = TOOLS.find((it) => type === `${it}_call`);
+    if (role === "item" && !this.#tool && type.endsWith("_call") && type !== "function_call") addExtra(extras, type);
+    // A shell runs at the caller, unless it is in a container.
+    if (role === "environment" && type.startsWith("container")) addExtra(extras, "container");
+    if (role === "action") this.#isFree = type !== "search";
   }
 
-  /** As `Sink.take`, for all tokens in the list. */
-  take(token: Token, raw: string, extras: Set<string>): boolean {
-    const [field, depth] = [this.#field, this.#depth];
-    this.#field = token === "key" ? raw : "";
-    if (token === "{" && depth === "list") {
-      [this.#depth, this.#tool, this.#isFree] = ["item", undefined, false];
-    } else if (token === "{" && depth === "item" && (field === "action" || field === "environment")) {
-      this.#depth = field;
-    } else if (token === "{" || token === "[") {
-      return false;
-    } else if (token === "close") {
-      if (depth === "item" && this.#tool && !this.#isFree)
-        this.#counts.set(this.#tool, (this.#counts.get(this.#tool) ?? 0) + 1);
-      this.#depth = depth === "item" ? "list" : "item";
-    } else if (token === "text" && field === "type") {
-      if (depth === "item") this.#tool = TOOLS.find((it) => raw === `${it}_call`);
-      if (depth === "item" && !this.#tool && raw.endsWith("_call") && raw !== "function_call") addExtra(extras, raw);
-      // A shell runs at the caller, unless it is in a container.
-      if (depth === "environment" && raw.startsWith("container")) addExtra(extras, "container");
-      if (depth === "action") this.#isFree = raw !== "search";
+  close(role: string | undefined): void {
+    const tool = role === "item" && !this.#isFree && this.#tool;
+    if (tool) this.#listed.set(tool, (this.#listed.get(tool) ?? 0) + 1);
+    if (role !== "output") return;
+    for (const [name, count] of this.#listed) this.#most.set(name, Math.max(this.#most.get(name) ?? 0, count));
+  }
+
+  /** Adds the calls of each tool to a usage object, unless that is empty or has a count of its own. */
+  addTo(usage: Json): void {
+    for (const [tool, count] of this.#most) {
+      const values = Object.values(usage);
+      const hasCount = values.some((it) => isObject(it) && (`${tool}_requests` in it || `${tool}_calls` in it));
+      if (values.length > 0 && !hasCount) merge(usage, { server_tool_use: { [`${tool}_requests`]: count } });
     }
-    return true;
-  }
-}
-
-/** Adds the calls of each tool to a usage object, unless that is empty or has a count of its own. */
-export function addSearches(usage: Json, counts: ReadonlyMap<string, number>): void {
-  for (const [tool, count] of counts) {
-    const values = Object.values(usage);
-    const hasCount = values.some((it) => isObject(it) && (`${tool}_requests` in it || `${tool}_calls` in it));
-    if (values.length > 0 && !hasCount) merge(usage, { server_tool_use: { [`${tool}_requests`]: count } });
   }
 }
