@@ -206,6 +206,7 @@ export class Weir implements AsyncDisposable {
     // The calls that were woken hand in their cancels first.
     await new Promise((resolve) => setTimeout(resolve));
     const isDelivered = await this.flush(timeoutMs);
+    this.parts.context.stop();
     this.parts.outages.stop();
     this.parts.kept.stop();
     this.parts.nodes.stop();

@@ -43,11 +43,24 @@ export class Context {
     released: 0,
     releasesDropped: 0,
   };
+  isStopped = false;
   readonly #warnedAt = new Recent<number>(256);
   readonly #mistakes = new Set<string>();
+  /** It is made when it is needed, since edge runtimes forbid that in global code. */
+  #stopping: AbortController | undefined;
 
   constructor(settings: Settings) {
     this.settings = settings;
+  }
+
+  /** Aborts when the client has been closed. That ends probes, reads of policies and kept releases. */
+  get stopping(): AbortSignal {
+    return (this.#stopping ??= new AbortController()).signal;
+  }
+
+  stop(): void {
+    this.isStopped = true;
+    (this.#stopping ??= new AbortController()).abort();
   }
 
   /** Warns at most once a minute for each `kind`. */

@@ -27,15 +27,9 @@ export interface Options {
 }
 
 /** Options that are checked and complete. */
-export interface Settings {
+export interface Settings extends Required<Omit<Options, "servers" | "token">> {
   readonly servers: readonly string[];
   readonly token: string | undefined;
-  readonly mode: Mode;
-  readonly localShare: number;
-  readonly ungatedAfterMs: number;
-  readonly tryTimeoutMs: number;
-  readonly fetch: typeof fetch;
-  readonly onWarning: (message: string) => void;
 }
 
 const KNOWN = ["servers", "token", "mode", "localShare", "ungatedAfterMs", "tryTimeoutMs", "fetch", "onWarning"];

@@ -9,7 +9,7 @@ import { invalid } from "../errors.js";
 import { DIMENSIONS_MAX, DURATION_MAX_MS, LABELS_MAX } from "../limits.js";
 import * as check from "../util/check.js";
 import { own } from "../util/index.js";
-import { ROUTING_FIELDS, routingOf, type Routing } from "./routing.js";
+import { ROUTING_FIELDS, routingOf } from "./routing.js";
 
 /** Whole units by dimension, such as `{ requests: 1, tokens: 800 }`. */
 export type Units = Readonly<Record<string, number | undefined>>;
@@ -59,15 +59,11 @@ export interface Deferred {
 }
 
 /** A checked copy of a call. */
-export interface Checked extends Routing {
-  readonly target: string;
+export interface Checked extends Call {
   readonly tenant: string;
-  readonly priority: string | undefined;
   readonly cost: Readonly<Record<string, number>>;
   readonly costMax: Readonly<Record<string, number>> | undefined;
   readonly labels: Readonly<Record<string, string>> | undefined;
-  readonly id: string | undefined;
-  readonly deadlineMs: number | undefined;
 }
 
 /** A call that has its id. */

@@ -72,9 +72,6 @@ export class KeptReleases {
   /** When the next round of tries will have ended, unless the runtime has dropped it. */
   #roundUntil = -Infinity;
   #stopTimer: (() => void) | undefined;
-  /** It is made when a request needs it. */
-  #sending: AbortController | undefined;
-  #isStopped = false;
 
   constructor(context: Context, nodes: Nodes) {
     [this.#context, this.#nodes] = [context, nodes];
@@ -86,7 +83,7 @@ export class KeptReleases {
 
   /** False if there is no room, the client is closed, or the cluster corrects no estimates. */
   keep(target: string, bare: Json, given: Ending | undefined, endedAt: number): boolean {
-    if (this.#isStopped || !this.#nodes.level.isAtLeast5) return false;
+    if (this.#context.isStopped || !this.#nodes.level.isAtLeast5) return false;
     const ending = given && lasting(given);
     const bytes = byteLength(JSON.stringify([bare, ending]));
     if (this.#count >= KEPT_MAX || this.#bytes + bytes > KEPT_BYTES_MAX) return false;
@@ -107,9 +104,7 @@ export class KeptReleases {
 
   /** Gives up all releases. */
   stop(): void {
-    this.#isStopped = true;
     this.#stopTimer?.();
-    this.#sending?.abort();
     for (const queue of this.#queues.values()) {
       for (const release of queue.releases) this.#drop(queue, release, "the client was closed");
     }
@@ -161,7 +156,7 @@ export class KeptReleases {
   }
 
   async #send(queue: Queue, release: Kept): Promise<boolean> {
-    const { signal } = (this.#sending ??= new AbortController());
+    const signal = this.#context.stopping;
     const request = { path: "/v1/release", body: bodyOf(release), isAnswer: hasStatus, closesAtTimeout: true, signal };
     // It throws only when the client is closed.
     const reply = await this.#nodes.send(request).catch(() => undefined);

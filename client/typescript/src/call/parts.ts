@@ -29,6 +29,6 @@ export class Parts {
     this.outbox = new Outbox(this.nodes, settings.tryTimeoutMs);
     this.kept = new KeptReleases(this.context, this.nodes);
     this.pacer = new Pacer(settings.tryTimeoutMs);
-    this.outages = new Outages(this.context, this.nodes, this.outbox, this.pacer);
+    this.outages = new Outages(this);
   }
 }

@@ -9,11 +9,7 @@ import { byteLength, own, utf8 } from "../util/index.js";
 import type { Call, Checked, Named } from "./index.js";
 
 /** All are missing unless the call is routed. */
-export interface Routing {
-  readonly upstreams?: readonly string[] | undefined;
-  readonly avoid?: readonly string[] | undefined;
-  readonly affinity?: string | undefined;
-}
+type Routing = Pick<Call, "upstreams" | "avoid" | "affinity">;
 
 /** The label whose value is a call's upstream. */
 export const PROVIDER = "provider";

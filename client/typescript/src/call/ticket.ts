@@ -25,7 +25,8 @@ export function ticketText({ target, tenant, id, asked, heldUntil }: Ticket): st
 }
 
 export function readTicket(field: string, text: unknown): Ticket {
-  const [target, tenant, id, pairs, heldUntil] = partsOf(text);
+  const isOurs = typeof text === "string" && text.startsWith(PREFIX) && text.length <= CHARS_MAX;
+  const [target, tenant, id, pairs, heldUntil] = isOurs ? listOf(decoded(text.slice(PREFIX.length))) : [];
   const asked = listOf(pairs).map(askedOf);
   if (isName(target) && isName(tenant) && isName(id) && asked.length <= 2 && asked.every((it) => it !== undefined)) {
     return { target, tenant, id, asked, heldUntil: numberOf(heldUntil) ?? 0 };
@@ -38,9 +39,4 @@ const isName = (it: unknown): it is string => typeof it === "string" && it !== "
 function askedOf(pair: unknown): Asked | undefined {
   const [attempt, sequence] = listOf(pair);
   return isName(attempt) && typeof sequence === "number" ? { attempt, sequence } : undefined;
-}
-
-function partsOf(text: unknown): unknown[] {
-  if (typeof text !== "string" || !text.startsWith(PREFIX) || text.length > CHARS_MAX) return [];
-  return listOf(decoded(text.slice(PREFIX.length)));
 }

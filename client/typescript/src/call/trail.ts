@@ -15,24 +15,20 @@ export class Trail {
   last: "none" | "unanswered" | "granted" | "declined";
   #sequence: number;
   /** The attempts that may have the call's place: the last one that was answered, and the latest after it. */
-  #asked: readonly Asked[];
+  asked: readonly Asked[];
 
   /** `resumed` is an attempt that got no answer, and goes on. */
   constructor(asked: readonly Asked[], resumed: Asked | undefined, mayHavePlace: boolean) {
-    this.#asked = asked;
+    this.asked = asked;
     this.attempt = resumed?.attempt ?? crypto.randomUUID();
     this.last = resumed ? "unanswered" : "none";
     // A branch may start the request with the number 1 by itself, past a place at the leader.
     this.#sequence = resumed?.sequence ?? (mayHavePlace ? 1 : 0);
   }
 
-  get asked(): readonly Asked[] {
-    return this.#asked;
-  }
-
   /** The last request of the present attempt, in a list that is empty if there was none. */
   get own(): readonly Asked[] {
-    return this.#asked.filter((it) => it.attempt === this.attempt);
+    return this.asked.filter((it) => it.attempt === this.attempt);
   }
 
   /** Names the next request. */
@@ -42,13 +38,13 @@ export class Trail {
       [this.attempt, this.#sequence] = [crypto.randomUUID(), 1];
     }
     const next = { attempt: this.attempt, sequence: ++this.#sequence };
-    this.#asked = [...this.#asked.filter((it) => it.attempt !== this.attempt).slice(0, 1), next];
+    this.asked = [...this.asked.filter((it) => it.attempt !== this.attempt).slice(0, 1), next];
     this.last = "unanswered";
     return next;
   }
 
   /** Notes that the cluster has decided the last request, which took over from all earlier ones. */
   decided(how: "granted" | "declined"): void {
-    [this.last, this.#asked] = [how, this.own];
+    [this.last, this.asked] = [how, this.own];
   }
 }

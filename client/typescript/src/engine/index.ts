@@ -107,7 +107,7 @@ export class Engine {
     } catch (error) {
       // After a failed request, the second is an SDK's retry, which a new grant may get through.
       const misuse = slot.grant?.hasFailed ? undefined : grantMisuseIn(error);
-      if (slot.grant && call && (await failed(task, slot, call, slot.grant, error)) === "too_large") {
+      if (slot.grant && call && (await failed(slot, call, slot.grant, error)) === "too_large") {
         if (!this.#movesOn(task.key, call, slot.grant.upstream)) return { tooLarge: error };
         slot.sleepAfterThrottle(SLEEP_MIN_MS);
       }
@@ -176,16 +176,10 @@ function grantMisuseIn(error: unknown): InvalidError | undefined {
 }
 
 /** Releases the grant, and lets a throttled task sleep. Returns the verdict, if the error has a response. */
-async function failed(
-  task: Task,
-  slot: TaskSlot,
-  call: Gate,
-  grant: Grant,
-  error: unknown,
-): Promise<Verdict | undefined> {
+async function failed(slot: TaskSlot, call: Gate, grant: Grant, error: unknown): Promise<Verdict | undefined> {
   const { upstream } = grant;
   const told = endingOfError(error, upstream !== undefined);
-  const isUnanswered = upstream !== undefined && told.outcome === "failed" && task.hasTimedOut?.() === true;
+  const isUnanswered = upstream !== undefined && told.outcome === "failed" && slot.task.hasTimedOut?.() === true;
   const ending = isUnanswered ? { response: MISSING } : told;
   const released = grant.end(ending);
   if (!ending.response) return undefined;

@@ -37,7 +37,7 @@ export class TaskSlot implements Slot {
   sleep: Sleep | undefined;
   /** That of the task's gate. */
   grant: Grant | undefined;
-  readonly #task: Task;
+  readonly task: Task;
   readonly #began = now();
   readonly #outageMaxMs: number;
   readonly #throttles: Map<string, number>;
@@ -46,13 +46,13 @@ export class TaskSlot implements Slot {
   #first: Promise<unknown> | undefined;
 
   constructor(task: Task, outageMaxMs: number, throttles: Map<string, number>) {
-    [this.#task, this.#outageMaxMs, this.#throttles] = [task, outageMaxMs, throttles];
+    [this.task, this.#outageMaxMs, this.#throttles] = [task, outageMaxMs, throttles];
   }
 
   async admit(weir: Weir, given: Call, signal: AbortSignal | undefined): Promise<Grant> {
     if (this.grant)
       weir.parts.context.warn("twice", "a task with a gate calls a gated fetch, and is charged twice; remove one");
-    const call = (await this.#task.complete?.(weir, given)) ?? given;
+    const call = (await this.task.complete?.(weir, given)) ?? given;
     // Calls that start together wait for the first of them.
     while (this.#first) await abortable(this.#first, signal);
     if (this.sleep) throw this.#deferral(this.sleep);
@@ -65,13 +65,13 @@ export class TaskSlot implements Slot {
   }
 
   sleepsAfterThrottle(pauseMs: number): boolean {
-    return --this.#sent === 0 && !this.#hasEnded && pauseMs > this.#task.waitMs && this.sleepAfterThrottle(pauseMs);
+    return --this.#sent === 0 && !this.#hasEnded && pauseMs > this.task.waitMs && this.sleepAfterThrottle(pauseMs);
   }
 
   /** False if the task was throttled too often for that. */
   sleepAfterThrottle(ms: number): boolean {
-    const throttles = (this.#throttles.get(this.#task.key) ?? 0) + 1;
-    this.#throttles.set(this.#task.key, throttles);
+    const throttles = (this.#throttles.get(this.task.key) ?? 0) + 1;
+    this.#throttles.set(this.task.key, throttles);
     if (throttles <= THROTTLES_MAX && ms < this.#leftMs())
       this.sleep = { ms, why: "the provider has throttled the call" };
     return this.sleep !== undefined;
@@ -83,15 +83,14 @@ export class TaskSlot implements Slot {
   }
 
   #leftMs(): number {
-    return Math.max(this.#began + (this.#task.deadlineMs ?? Infinity) - now(), 0);
+    return Math.max(this.#began + (this.task.deadlineMs ?? Infinity) - now(), 0);
   }
 
   async #askFirst(weir: Weir, given: Call, signal: AbortSignal | undefined): Promise<Grant> {
-    const { key, waitMs, isFirstRun, deadlineMs } = this.#task;
+    const { key, waitMs, isFirstRun, deadlineMs } = this.task;
     const id = idOf(key, checked(given));
     // A run may ask for something else than the one before, whose place then expires.
-    const ticket =
-      this.#task.ticket && readTicket("ticket", this.#task.ticket).id === id ? this.#task.ticket : undefined;
+    const ticket = this.task.ticket && readTicket("ticket", this.task.ticket).id === id ? this.task.ticket : undefined;
     const call = { ...given, id, deadlineMs: deadlineMs === undefined ? undefined : this.#leftMs() };
     try {
       const answer = await weir.ask(call, { signal, ticket }, waitMs, !isFirstRun);

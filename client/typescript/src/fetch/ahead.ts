@@ -28,20 +28,13 @@ export async function readAhead(body: unknown, signal: AbortSignal | undefined):
   // An error of the read that is under way reaches whoever pulls it, and the call may never be sent.
   next.catch(() => undefined);
   const start = joined(chunks);
-  let pending: typeof next | undefined = next;
-  const source = {
-    start: (controller: ReadableStreamDefaultController<Uint8Array>): void => {
-      if (start.length > 0) controller.enqueue(start);
-    },
-    pull: async (controller: ReadableStreamDefaultController<Uint8Array>): Promise<void> => {
-      const read = await (pending ?? reader.read());
-      pending = undefined;
-      if (read.done) controller.close();
-      else controller.enqueue(read.value);
-    },
-    cancel: (reason: unknown): Promise<void> => reader.cancel(reason),
+  const unread = [...(start.length > 0 ? [{ done: false as const, value: start }] : []), next];
+  const pull = async (controller: ReadableStreamDefaultController<Uint8Array>): Promise<void> => {
+    const read = await (unread.shift() ?? reader.read());
+    if (read.done) controller.close();
+    else controller.enqueue(read.value);
   };
-  return { start, body: new ReadableStream(source, { highWaterMark: 0 }) };
+  return { start, body: new ReadableStream({ pull, cancel: (why) => reader.cancel(why) }, { highWaterMark: 0 }) };
 }
 
 function joined(chunks: Uint8Array[]): Uint8Array {

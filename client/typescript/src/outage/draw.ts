@@ -3,7 +3,7 @@
 import { upperBounds, type Named } from "../call/index.js";
 import { pinned, PROVIDER } from "../call/routing.js";
 import { homeIn } from "./home.js";
-import { isPriced, isSame, labelOf, matches, rowFor, selects, type Target, type Upstream } from "./target.js";
+import { isSame, labelOf, matches, priceOf, rowFor, selects, type Target, type Upstream } from "./target.js";
 
 /** Those that pass the test, or all if none does. */
 function preferred<T>(all: readonly T[], isGood: (it: T) => boolean): readonly T[] {
@@ -26,7 +26,7 @@ export function candidatesOf(call: Named, target: Target | undefined): Named[][]
     return name !== undefined && serves ? [{ name, spillUs, call: pinned(call, name) }] : [];
   });
   // A call that generates nothing needs no price.
-  const priced = preferred(matching, (it) => isPriced(it.call, policy));
+  const priced = preferred(matching, (it) => priceOf(it.call, policy) !== undefined);
   const left = preferred(priced, ({ name }) => !avoid.some((it) => isSame(it, name)));
   const spills = [...new Set(left.map((it) => it.spillUs))].sort((a, b) => a - b);
   return spills.map((us) => left.filter((it) => it.spillUs === us).map((it) => it.call));

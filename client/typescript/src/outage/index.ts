@@ -8,15 +8,12 @@
 import type { Wait } from "../call/attempt.js";
 import type { UngatedCall } from "../call/handle.js";
 import { upperBounds, type Named } from "../call/index.js";
+import type { Parts } from "../call/parts.js";
 import type { Ending } from "../call/release.js";
 import { PROVIDER } from "../call/routing.js";
 import type { Trail } from "../call/trail.js";
-import type { Context } from "../context.js";
 import { DeniedError, RejectedError, UnavailableError } from "../errors.js";
 import { BACKOFF_MAX_MS, HELD_RETRY_MS, TARGETS_MAX } from "../limits.js";
-import type { Nodes } from "../transport/index.js";
-import type { Outbox } from "../transport/outbox.js";
-import type { Pacer } from "../transport/pacer.js";
 import { Recent } from "../util/index.js";
 import { jittered, now } from "../util/time.js";
 import { Breaker } from "./breaker.js";
@@ -45,25 +42,24 @@ export class Outages {
   readonly spent = new Spent();
   readonly reports: Reports;
   readonly policies: Policies;
-  readonly #context: Context;
-  readonly #nodes: Nodes;
-  readonly #pacer: Pacer;
   /** Only targets whose last request went unanswered have one. The client does not know which of them share a shard. */
-  readonly #breakers = new Recent<Breaker>(TARGETS_MAX);
+  readonly breakers = new Recent<Breaker>(TARGETS_MAX);
+  readonly #parts: Parts;
   /** When the cluster was last known to be there for each target. */
   readonly #heardAt = new Recent<number>(TARGETS_MAX);
 
-  constructor(context: Context, nodes: Nodes, outbox: Outbox, pacer: Pacer) {
-    [this.#context, this.#nodes, this.#pacer] = [context, nodes, pacer];
-    this.policies = new Policies(context, outbox, nodes.level);
+  constructor(parts: Parts) {
+    const { context, nodes, outbox, pacer } = parts;
+    this.#parts = parts;
+    this.policies = new Policies(parts);
     const mustWait = (target: string): boolean =>
-      pacer.pauseMs > 0 || (this.#breakers.get(target)?.isOut(now()) ?? false);
+      pacer.pauseMs > 0 || (this.breakers.get(target)?.isOut(now()) ?? false);
     this.reports = new Reports(context, outbox, nodes.level, mustWait);
   }
 
   /** True if the mode decides this call, without asking. */
   isOut(call: Named): boolean {
-    const breaker = this.#breakers.get(call.target);
+    const breaker = this.breakers.get(call.target);
     if (breaker) breaker.neededAt = now();
     return breaker?.isOut(now()) ?? false;
   }
@@ -71,34 +67,26 @@ export class Outages {
   /** Notes a request that has had no answer since then. True if there is an outage. */
   missed(call: Named, since: number, error: Error): boolean {
     const { target } = call;
-    const { settings } = this.#context;
-    const known = this.#breakers.get(target);
+    const { settings } = this.#parts.context;
+    const known = this.breakers.get(target);
     const breaker =
       known && !known.isForgotten(now())
         ? known
         : new Breaker(Math.max(since, this.#heardAt.get(target) ?? since), settings);
-    this.#breakers.set(target, breaker);
+    this.breakers.set(target, breaker);
     breaker.neededAt = now();
     breaker.missed(now(), error);
-    if (now() >= (breaker.prober?.dueAt ?? 0)) {
-      const watcher = {
-        isCurrent: () => this.#breakers.get(target) === breaker,
-        began: () => this.#began(target, breaker),
-        ended: (at: number) => this.answered(target, at),
-        abandoned: () => void this.#breakers.delete(target),
-      };
-      void new Prober(call, breaker, this.#nodes, settings, watcher).run();
-    }
+    if (now() >= (breaker.prober?.dueAt ?? 0)) void new Prober(this.#parts, call, breaker).run();
     return breaker.isOut(now());
   }
 
   /** Notes any answer of the cluster, which ends a silence and an outage. */
   answered(target: string, at = now()): void {
-    const breaker = this.#breakers.get(target);
+    const breaker = this.breakers.get(target);
     this.#heardAt.set(target, at);
-    this.#breakers.delete(target);
+    this.breakers.delete(target);
     if (!breaker?.hasBegun) return;
-    this.#pacer.restart(target);
+    this.#parts.pacer.restart(target);
     this.reports.resume(target);
   }
 
@@ -107,19 +95,23 @@ export class Outages {
     return this.#heardAt.get(target) ?? -Infinity;
   }
 
-  #began(target: string, breaker: Breaker): void {
-    const { settings, stats } = this.#context;
-    this.#pacer.restart(target);
-    this.#pacer.interrupt(target);
+  /** Notes that a silence has become an outage. */
+  began(target: string, breaker: Breaker): void {
+    const { settings, stats } = this.#parts.context;
+    this.#parts.pacer.restart(target);
+    this.#parts.pacer.interrupt(target);
     if (breaker.refusal(now())) return;
     stats.outages++;
     const [name, why] = [JSON.stringify(target), breaker.error?.message ?? ""];
-    this.#context.warn(`outage ${name}`, `no node decides for ${name}, so ${CONSEQUENCES[settings.mode]}: ${why}`);
+    this.#parts.context.warn(
+      `outage ${name}`,
+      `no node decides for ${name}, so ${CONSEQUENCES[settings.mode]}: ${why}`,
+    );
   }
 
   /** Notes a decision. The local mode and the draw of an upstream need the target's policy before the next outage. */
   decided({ target, upstreams }: Named): void {
-    const { mode } = this.#context.settings;
+    const { mode } = this.#parts.context.settings;
     if (mode === "local" || (mode === "open" && upstreams)) void this.policies.read(target);
   }
 
@@ -137,8 +129,8 @@ export class Outages {
 
   /** Decides a call in an outage. `heldUntil` is by the wall clock. */
   decide(call: Named, trail: Trail, heldUntil: number, deadlineAt: number): Ungated | Wait {
-    const { mode } = this.#context.settings;
-    const [at, breaker, target] = [now(), this.#breakers.get(call.target), this.policies.targetOf(call.target)];
+    const { mode } = this.#parts.context.settings;
+    const [at, breaker, target] = [now(), this.breakers.get(call.target), this.policies.targetOf(call.target)];
     const refusal = breaker?.refusal(at);
     if (refusal) throw new DeniedError(refusal.reason, refusal.message, { cause: refusal.cause });
     const [since, ticketUntil] = [breaker?.since ?? at, heldUntil > 0 ? at + heldUntil - Date.now() : 0];
@@ -175,7 +167,7 @@ export class Outages {
     const reason = hold.rejection ?? (hold.until > deadlineAt ? "deadline" : undefined);
     if (!reason)
       return { cause: "held", retryInMs: Math.min(jittered(HELD_RETRY_MS), earliestInMs), earliestInMs, limit };
-    this.#context.stats.rejected++;
+    this.#parts.context.stats.rejected++;
     const message = `no node answers, and ${limit ? `the limit ${JSON.stringify(limit)}` : "a limit"} was spent`;
     const wait = reason === "never_fits" ? {} : { retryInMs: earliestInMs, fullCause: hold.rejection && "queue_max" };
     throw new RejectedError(reason, message, { ...hold.cause, spent: true, ...wait });
@@ -187,7 +179,7 @@ export class Outages {
     const mustLeave = asked.upstreams !== undefined && (trail.last === "unanswered" || trail.last === "granted");
     if (mustLeave) this.reports.withdraw(call, trail.attempt);
     const attempt = mustLeave ? crypto.randomUUID() : trail.attempt;
-    this.#context.stats.ungated++;
+    this.#parts.context.stats.ungated++;
     const report = this.reports.begin(call, attempt);
     const end: Ungated["end"] = (ending) => {
       free?.();
@@ -197,10 +189,9 @@ export class Outages {
     return { call, attempt, upstream, sentAt: Date.now(), charged: upperBounds(call), end };
   }
 
-  /** Ends all probes, repeats and reads. */
+  /** Ends all probes and repeats. */
   stop(): void {
-    this.#breakers.clear();
+    this.breakers.clear();
     this.reports.stop();
-    this.policies.stop();
   }
 }

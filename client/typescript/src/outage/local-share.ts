@@ -10,7 +10,7 @@
 import type { Checked } from "../call/index.js";
 import { own } from "../util/index.js";
 import { accountOf, capOf, chargeOf, providerLimitsOf, selects, spelt, upstreamOf } from "./target.js";
-import type { Limit, Policy, ProviderAccount, ScopedLimit, Target, Upstream } from "./target.js";
+import type { Limit, Policy, ProviderAccount, Target, Upstream } from "./target.js";
 
 const HOUR_US = 3_600_000_000;
 /** The longest of each unit of the calendar, in hours. Any other counts as a month. */
@@ -27,8 +27,8 @@ interface Bucket {
   readonly state: { level: number; at: number };
 }
 
-const isSlots = (limit: ScopedLimit): boolean => /slots$/i.test(limit.kind ?? "");
-const unitOf = (limit: ScopedLimit): string => limit.calendar?.toLowerCase().split("_").at(-1) ?? "";
+const isSlots = (limit: Limit): boolean => /slots$/i.test(limit.kind ?? "");
+const unitOf = (limit: Limit): string => limit.calendar?.toLowerCase().split("_").at(-1) ?? "";
 const keyOf = (account: ProviderAccount): string => JSON.stringify([account.provider, account.models]);
 /** Stands for the provider accounts that were unknown when the target was read: those of an upstream, or all others. */
 const othersOf = (upstream: Upstream | undefined): string => `others ${upstream?.name ?? ""}`;
@@ -36,7 +36,7 @@ const othersOf = (upstream: Upstream | undefined): string => `others ${upstream?
 export class LocalShare {
   readonly #target: Target;
   readonly #share: number;
-  readonly #scoped: readonly ScopedLimit[];
+  readonly #scoped: readonly Limit[];
   readonly #buckets = new Map<string, Bucket>();
   /** The slots that ungated calls hold, by limit. */
   readonly #held: Map<string | undefined, number>;
@@ -51,10 +51,7 @@ export class LocalShare {
       const unitsPerMs = (0.75 * cap * share) / Math.max(perUs / 1000, 1);
       this.#buckets.set(key, { limit, account, depth: (cap * share) / 4, unitsPerMs, state });
     };
-    const shared: ScopedLimit[] = [
-      ...(target.policy.limits ?? []),
-      ...this.#scoped.filter((it) => !it.each && !isSlots(it)),
-    ];
+    const shared = [...(target.policy.limits ?? []), ...this.#scoped.filter((it) => !it.each && !isSlots(it))];
     for (const limit of shared) {
       const perUs = limit.per_us || HOUR_US * (own(CALENDAR_HOURS, unitOf(limit)) ?? MONTH_HOURS);
       add(limit, limit.cap ?? 0, perUs + (target.limits?.find((it) => it.name === limit.name)?.guard_us ?? 0));

@@ -1,6 +1,7 @@
 /** Finds out whether the quorum of a silent target lives, with one probe at a time, for as long as the silence lasts. */
 
 import type { Named } from "../call/index.js";
+import type { Parts } from "../call/parts.js";
 import {
   LOG_PROBE_EVERY,
   PROBE_EVERY_MS,
@@ -10,24 +11,12 @@ import {
   SILENCE_PARTS,
   STALL_MS,
 } from "../limits.js";
-import type { Settings } from "../options.js";
-import type { NodeRequest, Nodes } from "../transport/index.js";
+import type { NodeRequest } from "../transport/index.js";
 import { hasStatus } from "../transport/outbox.js";
 import { isMissed, type Reply } from "../transport/reply.js";
 import { numberOf } from "../util/index.js";
 import { jittered, now, sleep } from "../util/time.js";
 import type { Breaker } from "./breaker.js";
-
-/** What a prober tells the keeper of its breaker. */
-export interface Watcher {
-  /** False once the silence has ended. */
-  isCurrent(): boolean;
-  began(): void;
-  /** The cluster was there at this time, and the silence is over. */
-  ended(at: number): void;
-  /** No call needs the target and nobody watches it any more, so the next miss begins a new silence. */
-  abandoned(): void;
-}
 
 /** A node has answered a request, or knows when a quorum last worked, or neither. */
 type Finding =
@@ -40,15 +29,12 @@ export class Prober {
   dueAt = Infinity;
   readonly #call: Pick<Named, "target" | "tenant">;
   readonly #breaker: Breaker;
-  readonly #nodes: Nodes;
-  readonly #settings: Settings;
-  readonly #watcher: Watcher;
+  readonly #parts: Parts;
   /** It is probed for as long as it knows of a quorum. */
   #url: string | undefined;
 
-  constructor({ target, tenant }: Named, breaker: Breaker, nodes: Nodes, settings: Settings, watcher: Watcher) {
-    this.#call = { target, tenant };
-    [this.#breaker, this.#nodes, this.#settings, this.#watcher] = [breaker, nodes, settings, watcher];
+  constructor(parts: Parts, { target, tenant }: Named, breaker: Breaker) {
+    [this.#parts, this.#call, this.#breaker] = [parts, { target, tenant }, breaker];
   }
 
   async run(): Promise<void> {
@@ -56,15 +42,21 @@ export class Prober {
     await this.#watchSilence();
     await this.#watchOutage();
     this.dueAt = -Infinity;
-    if (this.#watcher.isCurrent() && this.#breaker.prober === this) this.#watcher.abandoned();
+    // No call needs the target and nobody watches it any more, so the next miss begins a new silence.
+    if (this.#isInCharge()) this.#parts.outages.breakers.delete(this.#call.target);
+  }
+
+  /** False once the silence has ended, or another prober has taken over. */
+  #isInCharge(): boolean {
+    return this.#parts.outages.breakers.get(this.#call.target) === this.#breaker && this.#breaker.prober === this;
   }
 
   #isWanted(): boolean {
-    return this.#watcher.isCurrent() && this.#breaker.prober === this && !this.#breaker.isIdle(now());
+    return this.#isInCharge() && !this.#breaker.isIdle(now());
   }
 
   async #watchSilence(): Promise<void> {
-    const [breaker, { ungatedAfterMs, tryTimeoutMs }] = [this.#breaker, this.#settings];
+    const [breaker, { ungatedAfterMs, tryTimeoutMs }] = [this.#breaker, this.#parts.context.settings];
     const partMs = ungatedAfterMs / SILENCE_PARTS;
     for (let [probedAt, notBefore, hasFailed] = [breaker.since, 0, false]; !breaker.hasBegun && this.#isWanted();) {
       // After a failure the pause is shorter, since another node may know of a quorum, also behind the same address.
@@ -79,19 +71,19 @@ export class Prober {
       if (!this.#isWanted()) return;
       const isRefused = now() - probedAt < Math.min(REFUSED_WITHIN_MS, timeoutMs / 2);
       if (found.kind === "answer") {
-        this.#watcher.ended(now());
+        this.#parts.outages.answered(this.#call.target);
       } else if (found.kind === "evidence" && breaker.lived(found.at, now())) {
-        if (breaker.isCalm(now())) this.#watcher.ended(found.at);
+        if (breaker.isCalm(now())) this.#parts.outages.answered(this.#call.target, found.at);
         notBefore = probedAt + RECENT_MS;
       } else if (!this.#wasStalled(probedAt + timeoutMs) && this.#failed(url, found, isRefused)) {
-        this.#watcher.began();
+        this.#parts.outages.began(this.#call.target, breaker);
       }
       hasFailed = this.#url === undefined;
     }
   }
 
   async #watchOutage(): Promise<void> {
-    const { tryTimeoutMs } = this.#settings;
+    const { tryTimeoutMs } = this.#parts.context.settings;
     for (let [answers, probes] = [0, 1]; answers < PROBES_TO_END; probes++) {
       if (!this.#isWanted()) return;
       await this.#pause(jittered(answers > 0 ? PROBE_EVERY_MS / 4 : 1.3 * PROBE_EVERY_MS));
@@ -101,16 +93,16 @@ export class Prober {
       if (!lives) this.#failed(url, found);
       answers = lives ? answers + 1 : 0;
     }
-    if (this.#isWanted()) this.#watcher.ended(now());
+    if (this.#isWanted()) this.#parts.outages.answered(this.#call.target);
   }
 
   #endsOutage(evidenceAt: number): boolean {
-    return now() - evidenceAt < Math.max(this.#settings.ungatedAfterMs, RECENT_MS);
+    return now() - evidenceAt < Math.max(this.#parts.context.settings.ungatedAfterMs, RECENT_MS);
   }
 
   async #pause(ms: number): Promise<void> {
     const until = now() + Math.max(ms, 0);
-    this.dueAt = until + 2 * this.#settings.tryTimeoutMs + PROBE_EVERY_MS;
+    this.dueAt = until + 2 * this.#parts.context.settings.tryTimeoutMs + PROBE_EVERY_MS;
     await sleep(ms, undefined, true);
     this.#wasStalled(until);
   }
@@ -130,9 +122,9 @@ export class Prober {
 
   /** With `usesLog`, a node that has no recent evidence is also asked for a decision. */
   async #probe(timeoutMs: number, usesLog: boolean): Promise<[string, Finding]> {
-    const url = (this.#url ??= this.#breaker.nextProbed(this.#nodes.ranked, now()));
+    const url = (this.#url ??= this.#breaker.nextProbed(this.#parts.nodes.ranked, now()));
     const [until, closesAtTimeout] = [now() + timeoutMs, this.#breaker.hasBegun];
-    const reply = await this.#nodes.probe(url, { ...this.#liveness(), closesAtTimeout }, timeoutMs);
+    const reply = await this.#parts.nodes.probe(url, { ...this.#liveness(), closesAtTimeout }, timeoutMs);
     if (reply.kind === "busy") return [url, { kind: "answer" }];
     if (reply.kind === "success") {
       const at = evidenceOf(reply);
@@ -143,7 +135,7 @@ export class Prober {
     // A node of release 1.0 has no liveness probe. Cancelling a call that never was changes nothing, and takes a leader.
     const body = { ...this.#call, id: crypto.randomUUID(), attempt: "probe" };
     const request = { path: "/v1/cancel", body, isAnswer: hasStatus, closesAtTimeout };
-    const cancel = await this.#nodes.probe(url, request, until - now());
+    const cancel = await this.#parts.nodes.probe(url, request, until - now());
     return [url, isMissed(cancel) ? { kind: "nothing", error: cancel.error } : { kind: "answer" }];
   }
 

@@ -176,9 +176,13 @@ export class Reports {
     all.forEach((call, index) => {
       // A call that has ended meanwhile stays for its final report.
       if ((batch.get(call)?.running && !call.isRunning) || !this.#remove(call)) return;
-      if (isRefused) this.#drop(call, answer.message);
-      else if (listOf(answer.statuses)[index] === "dropped") this.#drop(call, "the cluster has dropped their report");
-      else this.#tally(call);
+      if (!isRefused && listOf(answer.statuses)[index] !== "dropped") {
+        if (!call.isCounted) this.#context.stats.reported++;
+        call.isCounted = true;
+      } else if (!call.isRunning) {
+        // A call that runs is not lost, since it comes back when it ends.
+        this.#lose(isRefused ? answer.message : "the cluster has dropped their report");
+      }
     });
     return true;
   }
@@ -201,18 +205,8 @@ export class Reports {
     return batch;
   }
 
-  /** A call that runs is not lost, since it comes back when it ends. */
-  #drop(call: ReportedCall, why: string): void {
-    if (!call.isRunning) this.#lose(why);
-  }
-
   #lose(why: string): void {
     this.#context.stats.reportsDropped++;
     this.#context.warn("report", `ungated calls will never be charged: ${why}`);
-  }
-
-  #tally(call: ReportedCall): void {
-    if (!call.isCounted) this.#context.stats.reported++;
-    call.isCounted = true;
   }
 }

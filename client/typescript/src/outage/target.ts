@@ -8,32 +8,28 @@ type ByName<T> = Readonly<Record<string, T>>;
 
 export type Only = ByName<{ readonly names?: readonly string[] }>;
 
+/** The fields of all kinds of limit. */
 export interface Limit {
   readonly name?: string;
   readonly dimension: string;
   readonly cap?: number | null;
   readonly per_us?: number | null;
   readonly only?: Only;
-}
-
-export interface ScopedLimit extends Limit {
   readonly kind?: string;
   readonly calendar?: string;
   readonly each?: string | null;
   readonly enforce?: boolean | null;
   readonly caps?: ByName<number>;
   readonly tier_caps?: ByName<number>;
-}
-
-export interface ProviderLimit extends Limit {
   readonly start_cap?: number | null;
+  readonly pace?: number;
 }
 
 type UnitPrices = { readonly pico_usd?: ByName<number> };
 
 /** What a policy and each of its upstreams may have. */
 interface Described {
-  readonly provider_limits?: readonly ProviderLimit[];
+  readonly provider_limits?: readonly Limit[];
   /** By the name of a label, of which there is at most one. */
   readonly prices?: ByName<{ readonly values?: ByName<UnitPrices> }>;
   readonly price_aliases?: ByName<string>;
@@ -48,7 +44,7 @@ export interface Upstream extends Described {
 
 export interface Policy extends Described {
   readonly limits?: readonly Limit[];
-  readonly scoped_limits?: readonly ScopedLimit[];
+  readonly scoped_limits?: readonly Limit[];
   readonly priorities?: readonly { readonly name: string }[];
   readonly tiers?: Only;
   readonly provider?: string | null;
@@ -61,7 +57,7 @@ export interface Policy extends Described {
 export interface ProviderAccount {
   readonly provider?: string;
   readonly models?: readonly string[];
-  readonly limits?: readonly (Limit & { readonly pace?: number })[];
+  readonly limits?: readonly Limit[];
 }
 
 export interface Target {
@@ -143,12 +139,12 @@ export function accountOf(call: Checked, { policy, provider_accounts }: Target):
 }
 
 /** What is declared of a provider's limits. An upstream's limit for all models says where to start, and the lower cap holds. */
-export function providerLimitsOf(policy: Policy, upstream: Upstream | undefined): ProviderLimit[] {
+export function providerLimitsOf(policy: Policy, upstream: Upstream | undefined): Limit[] {
   const ofUpstream = upstream?.provider_limits ?? [];
   const general = ofUpstream.filter((it) => Object.keys(it.only ?? {}).length === 0);
   const isReplaced = ({ dimension, per_us }: Limit): boolean =>
     general.some((it) => it.dimension === dimension && it.per_us === per_us);
-  const ofTarget = (policy.provider_limits ?? []).flatMap((it): ProviderLimit[] => {
+  const ofTarget = (policy.provider_limits ?? []).flatMap((it): Limit[] => {
     if (!isReplaced(it)) return [it];
     // Its name may be that of the upstream's limit, and names tell buckets apart.
     return it.cap ? [{ ...it, name: `${it.name ?? ""} of the target`, start_cap: null }] : [];
@@ -157,7 +153,7 @@ export function providerLimitsOf(policy: Policy, upstream: Upstream | undefined)
 }
 
 /** The cap of the call's account by the policy. A tenant's own terms are unknown here. */
-export function capOf(limit: ScopedLimit, call: Checked, policy: Policy): number {
+export function capOf(limit: Limit, call: Checked, policy: Policy): number {
   const key = !limit.each || limit.each === "tenant" ? call.tenant : labelOf(call, limit.each);
   const ofTier = Object.entries(limit.tier_caps ?? {}).find(([tier]) => lists(own(policy.tiers, tier), call.tenant));
   return spelt(limit.caps, key) ?? ofTier?.[1] ?? limit.cap ?? 0;
@@ -179,7 +175,7 @@ function entryOf(value: string, table: Described | undefined, { lacksPatterns }:
 }
 
 /** Unless the upstream has an entry other than `*` for it, an alias of the policy costs there what its name does. */
-function priceOf(call: Checked, policy: Policy): UnitPrices | undefined {
+export function priceOf(call: Checked, policy: Policy): UnitPrices | undefined {
   const upstream = upstreamOf(call, policy);
   const [label] = Object.keys({ ...upstream?.prices, ...policy.prices });
   if (label === undefined) return undefined;
@@ -188,8 +184,6 @@ function priceOf(call: Checked, policy: Policy): UnitPrices | undefined {
   const follows = ofTarget && ofTarget.by !== ofTarget.name && (!direct || (direct.by === "*" && ofTarget.by !== "*"));
   return ((follows ? entryOf(ofTarget.name, upstream, policy) : direct) ?? ofTarget)?.prices;
 }
-
-export const isPriced = (call: Checked, policy: Policy): boolean => priceOf(call, policy) !== undefined;
 
 /** The call's upper bounds, with their price. A value of the label that has no price counts as the dearest. */
 export function chargeOf(call: Checked, policy: Policy): ByName<number> {

@@ -20,6 +20,8 @@ export interface TemporalOptions extends EngineOptions {
 
 /** Temporal's priority key of an activity that has none. */
 const PRIORITY_KEY_DEFAULT = 3;
+/** The sleep if the policy could not be read in time to turn such a key into a name. */
+const NO_POLICY: Sleep = { ms: TASK_PAUSE_MS, why: "the target's priorities are not known yet" };
 
 /**
  * For `interceptors.activity` of a worker. `weirPlugin` installs it together with the interceptor for workflows.
@@ -39,18 +41,10 @@ export function weirInterceptor(weir: Weir, options: TemporalOptions = {}): Acti
         const task = taskOf(context, header, engine.waitInPlaceMs);
         const fate = await engine.run(task, gateOf(gates.get(info.activityType), input.args), () => next(input));
         if ("value" in fate) return fate.value;
-        if ("sleep" in fate) throw deferral(weir, info, task, fate.sleep, header);
         if ("tooLarge" in fate) throw finalFailureOf(fate.tooLarge);
-        // The policy could not be read in time to turn the key into a name.
-        if (task.lacksPriority && fate.refused.field === "priority") {
-          throw deferral(
-            weir,
-            info,
-            task,
-            { ms: TASK_PAUSE_MS, why: "the target's priorities are not known yet" },
-            header,
-          );
-        }
+        if ("sleep" in fate) throw deferral(weir, info, task, fate.sleep, header);
+        if (task.lacksPriority && fate.refused.field === "priority")
+          throw deferral(weir, info, task, NO_POLICY, header);
         throw failureOf(fate.refused);
       },
     },
@@ -121,8 +115,8 @@ function taskOf(
 async function priorityOf(weir: Weir, target: string, key: number): Promise<string | undefined> {
   const { policies } = weir.parts.outages;
   const reading = policies.read(target);
-  if (!policies.policyOf(target)) await within(POLICY_TRY_MS, reading);
-  return policies.policyOf(target)?.priorities?.slice(0, key).at(-1)?.name;
+  if (!policies.targetOf(target)) await within(POLICY_TRY_MS, reading);
+  return policies.targetOf(target)?.policy.priorities?.slice(0, key).at(-1)?.name;
 }
 
 function deferral(weir: Weir, info: Info, task: Task, sleep: Sleep, header: Header | undefined): ApplicationFailure {

@@ -65,9 +65,6 @@ export class Nodes {
   readonly level = new FeatureLevel();
   readonly #context: Context;
   readonly #nodes: Node[];
-  /** Ends the probes that are under way. It is made when one needs it. */
-  #probing: AbortController | undefined;
-  #isStopped = false;
   /** The time that a request gets because an answer has taken longer than the usual timeout. */
   #slowMs = 0;
   /** Until then, quicker answers do not shorten it. They may be those of a read or of another shard. */
@@ -124,23 +121,20 @@ export class Nodes {
   /** Sends a probe to one address. An answer does not make it the next to be asked, as it may yet decide nothing. */
   probe(url: string, request: NodeRequest, timeoutMs: number): Promise<Reply> {
     const node = this.#nodes.find((it) => it.url === url) ?? this.#choose();
-    return this.#try(node, { ...request, interruption: (this.#probing ??= new AbortController()).signal }, timeoutMs);
+    return this.#try(node, { ...request, interruption: this.#context.stopping }, timeoutMs);
   }
 
   /** Closes the requests that nobody waits for, so that the process can end. */
   stop(): void {
-    this.#isStopped = true;
-    this.#probing?.abort();
     for (const node of this.#nodes) for (const it of node.lingering) it.abort();
   }
 
   async #try(node: Node, request: NodeRequest, timeoutMs: number): Promise<Reply> {
     const controller = new AbortController();
-    const stopListening = onAbort(request.signal, () => controller.abort());
+    const stops = [onAbort(request.signal, () => controller.abort())];
     const exchange = this.#exchange(node.url, request, controller.signal).catch((error: unknown) =>
       failureOf(node.url, error),
     );
-    const stops = [stopListening];
     const timedOut = new Promise<undefined>((resolve) => {
       const end = (): void => resolve(undefined);
       stops.push(timeout(timeoutMs, end), onAbort(request.interruption, end));
@@ -151,7 +145,7 @@ export class Nodes {
     if (reply) return reply;
     // Another try costs a whole timeout at a node that hangs, and nothing at one that refuses connections.
     node.suspectUntil = now() + SUSPECT_MS;
-    if (request.closesAtTimeout || this.#isStopped) controller.abort();
+    if (request.closesAtTimeout || this.#context.isStopped) controller.abort();
     else void linger(node, controller, exchange).then((late) => late && request.onLate?.(late));
     const when = request.interruption?.aborted ? "so far" : `within ${Math.round(timeoutMs)} ms`;
     return { kind: "silence", error: new Error(`${node.url}: no answer ${when}`) };

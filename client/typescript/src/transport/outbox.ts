@@ -36,7 +36,7 @@ export class Outbox {
   /** What ends each delivery that is under way, also with the time at which it began. */
   readonly #deliveries = new Map<AbortController, number>();
   /** By path. Repeats wait apart, so that a shard that does not answer holds up no first try at another. */
-  readonly #lanes = new Map<string, { readonly firstTries: Turns; readonly repeats: Turns }>();
+  readonly #lanes = new Map<string, Turns>();
   readonly #tryTimeoutMs: number;
   #isStopped = false;
 
@@ -124,14 +124,11 @@ export class Outbox {
   }
 
   #turnsOf(request: NodeRequest, tries: number): Turns {
-    const [path = ""] = request.path.split("?");
-    const lastsMs = 2 * this.#tryTimeoutMs + BACKOFF_LONG_MS;
-    const lane = this.#lanes.get(path) ?? {
-      firstTries: new Turns(FIRST_TRIES_MAX, lastsMs),
-      repeats: new Turns(REPEATS_MAX, lastsMs),
-    };
-    this.#lanes.set(path, lane);
-    return tries === 1 ? lane.firstTries : lane.repeats;
+    const [kind, width] = tries === 1 ? ["first", FIRST_TRIES_MAX] : ["repeat", REPEATS_MAX];
+    const lane = `${kind} ${request.path.replace(/\?.*/, "")}`;
+    const turns = this.#lanes.get(lane) ?? new Turns(width, 2 * this.#tryTimeoutMs + BACKOFF_LONG_MS);
+    this.#lanes.set(lane, turns);
+    return turns;
   }
 
   /** True if no more work should begin. */
