@@ -5,7 +5,7 @@ import (
 	"io"
 )
 
-// ahead is a request's body whose start is read before it is sent, to find the model in a form that is a stream.
+// ahead is a body whose start has been read before its reader asked: a form that names a model, or an error that needs a verdict.
 type ahead struct {
 	io.ReadCloser
 	got              // what has been read, and not yet passed on

@@ -1,7 +1,6 @@
 package weir
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -55,7 +54,7 @@ func (s *scan) finish(hasEnded, isBroken bool) *wire.Response {
 	return parts
 }
 
-// follow makes the grant last as long as the body of a success.
+// follow makes the grant last as long as the body, unless it is released already.
 func (s *scan) follow(ctx context.Context, response *http.Response) {
 	// After a change of protocol the body is a connection, and must stay writable.
 	if response.Body == nil || response.Body == http.NoBody || response.StatusCode == http.StatusSwitchingProtocols {
@@ -73,33 +72,23 @@ func (s *scan) follow(ctx context.Context, response *http.Response) {
 }
 
 // readError reads an error's body ahead and releases the grant. The caller still gets all of the body.
-func (s *scan) readError(ctx context.Context, response *http.Response) *failure {
-	inner := response.Body
-	if inner == nil {
-		inner = http.NoBody
+func (s *scan) readError(response *http.Response) *failure {
+	rest := &ahead{ReadCloser: response.Body}
+	if response.Body == nil {
+		rest.ReadCloser = http.NoBody
 	}
-	ahead, err := io.ReadAll(io.LimitReader(inner, errorBytesMax))
-	s.feed(ahead)
-	isWhole := err == nil && len(ahead) < errorBytesMax
-	rest := io.Reader(inner)
+	rest.bytes, rest.err = io.ReadAll(io.LimitReader(rest.ReadCloser, errorBytesMax))
+	s.feed(rest.bytes)
+	isWhole := rest.err == nil && len(rest.bytes) < errorBytesMax
 	if isWhole {
 		// Its connection is free for the next try.
-		inner.Close()
+		rest.Close()
 		s.stop(nil)
-		inner, rest = http.NoBody, http.NoBody
-	} else if err != nil {
-		rest = failingReader{err}
+		rest.ReadCloser = http.NoBody
 	}
-	response.Body = &body{scan: s, caller: ctx, unwatch: func() bool { return false }, inner: struct {
-		io.Reader
-		io.Closer
-	}{io.MultiReader(bytes.NewReader(ahead), rest), inner}}
+	response.Body = rest
 	return &failure{s.grant, s.finish(isWhole, false), isWhole}
 }
-
-type failingReader struct{ err error }
-
-func (f failingReader) Read([]byte) (int, error) { return 0, f.err }
 
 // body passes on each chunk as it comes.
 type body struct {

@@ -177,7 +177,7 @@ func hostOf(request *http.Request) string {
 }
 
 // send releases the grant, or hands it to the response's body. The failure is set if the status is an error's.
-func (t *Transport) send(request *http.Request, d *departure, answers int64) (response *http.Response, _ *failure, err error) {
+func (t *Transport) send(request *http.Request, d *departure, answers int64) (response *http.Response, failed *failure, err error) {
 	ctx := request.Context()
 	traced, stop := d.traced(ctx)
 	isHandedOver := false
@@ -221,10 +221,10 @@ func (t *Transport) send(request *http.Request, d *departure, answers int64) (re
 	grant.call.scan.Store(scan)
 	isHandedOver = true
 	if response.StatusCode >= 400 {
-		return response, scan.readError(ctx, response), nil
+		failed = scan.readError(response)
 	}
 	scan.follow(ctx, response)
-	return response, nil, nil
+	return response, failed, nil
 }
 
 // failure is a response with an error's status, whose grant is released.

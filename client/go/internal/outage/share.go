@@ -79,7 +79,7 @@ func (s *Shares) Learn(target string, read *wire.Target, now time.Time) {
 	}
 	// Credit is left to the reports, because the policy shows only its opening balance.
 	isIdle := func(limit wire.Limit) bool {
-		return (limit.Enforce != nil && !*limit.Enforce) || limit.Calendar.Is("never")
+		return (limit.Enforce != nil && !*limit.Enforce) || limit.Calendar.Word() == "never"
 	}
 	read.Policy.ScopedLimits = slices.DeleteFunc(read.Policy.ScopedLimits, isIdle)
 	buckets := bucketsOf(read)
@@ -123,7 +123,7 @@ func (s *Shares) Take(call *wire.Call, since, now time.Time) Taken {
 		if units > 0 && charge.capIn(&limit) == 0 {
 			return Taken{Never: true}
 		}
-		if held := known.occupied[limit.Name]; units > 0 && limit.Each == "" && limit.Kind.Is("slots") {
+		if held := known.occupied[limit.Name]; units > 0 && limit.Each == "" && limit.Kind.Word() == "slots" {
 			slots[limit.Name] = units
 			fits = fits && (held == 0 || float64(held+units) <= float64(limit.Cap)*s.share)
 		}
@@ -190,7 +190,7 @@ var calendarUnits = map[string]time.Duration{
 // each are left to the reports, because a share of one tenant's small cap would be nothing.
 func bucketsOf(read *wire.Target) (buckets []*bucket) {
 	for _, limit := range slices.Concat(read.Policy.Limits, read.Policy.ScopedLimits) {
-		if limit.Each != "" || limit.Kind.Is("slots") {
+		if limit.Each != "" || limit.Kind.Word() == "slots" {
 			continue
 		}
 		longest := cmp.Or(calendarUnits[limit.Calendar.Word()], wire.DurationMax)

@@ -5,9 +5,6 @@ import "strings"
 // Enum is the name of a value of one of the schema's enums.
 type Enum string
 
-// Is compares the name, with or without the enum's prefix, to a word in lower case.
-func (e Enum) Is(word string) bool { return e.Word() == word }
-
 // Word returns the last word of the name in lower case.
 func (e Enum) Word() string { return strings.ToLower(string(e[strings.LastIndex(string(e), "_")+1:])) }
 
