@@ -213,17 +213,17 @@ impl Charge {
         }
     }
 
-    /// Charges a huge prompt for its upper bound. `input` and `sum` are the indices of the dimensions of input and of all tokens, and
-    /// `largest` says what can be admitted in a dimension.
+    /// Charges a huge prompt for its upper bound, or twice its lower bound if that is less. `input` and `sum` are the indices of the
+    /// dimensions of input and of all tokens, and `cap` gives the present cap of a dimension.
     ///
     /// A prompt's bounds grow with its length, but estimates add to the lower bound what earlier calls have added to theirs. A huge
-    /// prompt would count as about half its size, and take the turns and the room of other tenants. What lies beyond twice the lower
-    /// bound stays an estimate, since that is a cached prefix, which may count for nothing.
+    /// prompt would count as about half its size, and take the turns and the room of other tenants. A far higher upper bound is not
+    /// believed, since it may be that of a cached prefix, which can count for nothing.
     pub(crate) fn cover_huge_prompt(
         &mut self,
         bounds: &Bounds,
         (input, sum): (usize, Option<usize>),
-        largest: impl Fn(usize) -> u64,
+        cap: impl Fn(usize) -> u64,
     ) {
         let lower = at(&bounds.lower, input);
         let prompt = at(&bounds.upper, input).min(lower.saturating_mul(2));
@@ -232,14 +232,14 @@ impl Charge {
             return;
         };
         for index in std::iter::once(input).chain(sum) {
-            let largest = largest(index);
-            if prompt <= largest / HUGE_PROMPT_PART || !part.dimensions.contains(index) {
+            let cap = cap(index);
+            if prompt <= cap / HUGE_PROMPT_PART || !part.dimensions.contains(index) {
                 continue;
             }
-            let most = at(&bounds.upper, index).min(largest);
+            let most = at(&bounds.upper, index).min(cap);
             let estimates = std::iter::once(&mut self.units).chain(&mut part.running);
             for units in estimates.filter_map(|it| it.get_mut(index)) {
-                *units = units.saturating_add(missing).min(most);
+                *units = units.saturating_add(missing).min(most).max(*units);
             }
         }
     }

@@ -156,6 +156,12 @@ impl ProviderAccountState {
         limits.fold(UNITS_MAX, |most, it| most.min(it.largest_fitting()))
     }
 
+    /// Like [`Self::largest_fitting`], but by the present caps, which may have been found by trial.
+    pub(crate) fn present_cap(&self, index: usize) -> u64 {
+        let meters = self.limits.iter().map(|it| &it.meter.meters);
+        meters.fold(UNITS_MAX, |most, it| most.min(it.largest_fitting(index)))
+    }
+
     /// Returns a rejection if a call's lowest cost exceeds a cap that the policy sets or the provider reports. A cap
     /// that was only found by trial rejects nothing. `policy_version` is just copied into the rejection.
     pub(crate) fn never_fits(&self, bounds: &Bounds, policy_version: u64) -> Option<Rejected> {

@@ -116,10 +116,9 @@ impl FairQueue {
         share: Share,
         rules: Rules,
     ) {
-        let (mut tag, mut is_last) = (place.tag, false);
+        let mut tag = place.tag;
         if let Some(queue) = self.tenants.get_mut(member.queue).certain(HAVE_A_QUEUE) {
             queue.grants = queue.grants.saturating_add(1);
-            is_last = queue.tickets() == 0;
             if let Some(priority) = self.priorities.get(member.rank.0)
                 && self.rules.credits_waiting()
             {
@@ -134,19 +133,21 @@ impl FairQueue {
             }
         }
         self.serve_priority(member.rank, tag, share);
-        if is_by_end && is_last {
+        if is_by_end {
             self.age_waiting(member.rank, share);
         }
     }
 
-    /// Lets the waiting calls of a queue that is [ordered by their ends](FairQueue::next_place) gain half of the `share` of a
-    /// tenant's last call. Tenants that call only once do not move the virtual time, and would go before a large call for ever.
-    /// A tenant with more calls does move it, and must not bring its own next call to the front.
+    /// Lets the waiting calls of a queue that is [ordered by their ends](FairQueue::next_place) gain half of a `share` that was
+    /// just served. Tenants that call only once do not move the virtual time, and would go before a large call for ever.
+    ///
+    /// A call that is larger than the first waiting one has not passed it. It would only bring its tenant's next call to the front.
     fn age_waiting(&mut self, rank: Rank, share: Share) {
         let Some(priority) = self.priorities.get_mut(rank.0) else {
             return;
         };
-        let Some((first, _)) = priority.tickets.iter().next() else {
+        let first = priority.tickets.iter().next();
+        let Some((first, _)) = first.filter(|(_, it)| it.share >= share.as_nanos().into()) else {
             return;
         };
         // No further than puts newcomers behind the first call, since waiting tenants lose what they fall behind.

@@ -75,6 +75,11 @@ impl Accounts {
             .fold(UNITS_MAX, u64::min)
     }
 
+    /// The present cap of the provider account of `route` in the dimension at `index`; `None` without such an account.
+    pub(crate) fn provider_cap(&self, route: &AccountRoute, index: usize) -> Option<u64> {
+        self.ask_provider(route, |account| account.present_cap(index))
+    }
+
     /// The proportion of these `units` that fits into the tightest of a tenant's own limits on its route, other than slots.
     /// Those have already `counted` some of them.
     pub(crate) fn fitting_part(

@@ -323,7 +323,13 @@ impl Planner<'_> {
             && let Some(input) = self.dimensions.named(DimensionName::INPUT_TOKENS)
         {
             let sum = self.dimensions.named(DimensionName::TOKENS);
-            charge.cover_huge_prompt(&ask.bounds, (input, sum), largest);
+            let cap = |index| {
+                let found = ask
+                    .scoped
+                    .and_then(|it| self.accounts.provider_cap(&it.route, index));
+                largest(index).min(found.unwrap_or(u64::MAX))
+            };
+            charge.cover_huge_prompt(&ask.bounds, (input, sum), cap);
         }
         charge
     }

@@ -1,7 +1,7 @@
 //! Small calls pass the pause after a large one, but keep no large one waiting for ever.
 
 use super::*;
-use weir_admission::ProviderName;
+use weir_admission::{DimensionName, ProviderLimit, ProviderName};
 
 /// A thousand units a minute, of which a second's worth may start at once.
 fn paced(has_provider: bool) -> Policy {
@@ -67,33 +67,38 @@ fn tenants_with_large_and_with_small_calls_get_equal_shares() {
 
 #[test]
 fn a_huge_prompt_is_charged_for_its_upper_bound_whatever_small_ones_have_taught() {
-    let mut policy = paced(true);
-    policy.limits[0] = Limit {
-        burst: Some(60 * SECOND),
-        ..limit("input_tokens", 100_000, 60 * SECOND)
-    };
-    let prompt = |of: &str, id: &str, (lower, upper)| {
-        let Operation::Worker(WorkerOperation::Admit(mut ask)) = admit(of, id, 1, 1) else {
-            unreachable!()
-        };
-        ask.cost = amounts(&[("input_tokens", lower)]);
-        ask.cost_max = amounts(&[("input_tokens", upper)]);
-        Operation::from(*ask)
-    };
-    let mut world = World::new(policy);
-    for number in 0..100 {
-        let of = ["small", "large"][number % 2];
-        let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) =
-            world.apply(prompt(of, &number.to_string(), (50, 100)))
-        else {
-            panic!("call {number} does not start");
-        };
-        world.now += SECOND;
-        world.release_with(admitted.grant.unwrap(), amounts(&[("input_tokens", 90)]));
+    let (mut typed, mut followed) = (paced(true), paced(true));
+    typed.limits = vec![limit("input_tokens", 100_000, 60 * SECOND)];
+    let name = LimitName::new("input").unwrap();
+    let input = DimensionName::new("input_tokens").unwrap();
+    followed.limits.clear();
+    followed.provider_limits = vec![ProviderLimit {
+        start_cap: Some(100_000),
+        ..ProviderLimit::new(name, input, 60 * SECOND)
+    }];
+    for policy in [typed, followed] {
+        let mut world = World::new(policy);
+        for number in 0..100 {
+            let of = ["small", "large"][number % 2];
+            let admitted = prompt(&mut world, of, number, (50, 100));
+            world.release_with(admitted.grant.unwrap(), amounts(&[("input_tokens", 90)]));
+        }
+        let huge = prompt(&mut world, "large", 100, (20_000, 40_000));
+        assert_eq!(huge.charged, amounts(&[("input_tokens", 40_000)]));
     }
-    world.now += 70 * SECOND;
-    world.apply(prompt("small", "last", (50, 100)));
-    let before = world.used();
-    world.apply(prompt("large", "huge", (20_000, 40_000)));
-    assert_eq!(world.used() - before, 40_000);
+}
+
+/// The grant for a prompt within these bounds, a second after the last.
+fn prompt(world: &mut World, of: &str, number: usize, (lower, upper): (u64, u64)) -> Admitted {
+    let Operation::Worker(WorkerOperation::Admit(mut ask)) = admit(of, &number.to_string(), 1, 1)
+    else {
+        unreachable!()
+    };
+    ask.cost = amounts(&[("input_tokens", lower)]);
+    ask.cost_max = amounts(&[("input_tokens", upper)]);
+    world.now += SECOND;
+    match world.apply(Operation::from(*ask)) {
+        Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) => admitted,
+        other => panic!("{other:?}"),
+    }
 }

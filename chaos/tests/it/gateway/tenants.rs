@@ -31,6 +31,9 @@ const NEIGHBOURS_CALLERS: u64 = 6;
 const DEAR_OUTPUT: u64 = 1_000;
 const DEAREST: u64 = DEAR_OUTPUT * PRICES[1].2 + 100 * PRICES[1].1;
 
+/// Seeds with huge prompts that are underestimated, granted twice, or sent in a first burst.
+const HARD_SEEDS: [u64; 4] = [1011, 2177, 3447, 4198];
+
 /// What the neighbour does in one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Act {
@@ -395,7 +398,8 @@ fn config() -> Config {
 
 #[test]
 fn a_tenant_costs_only_itself_and_pays_what_the_provider_bills() {
-    let cases = crate::seeds("TENANT_SEEDS", 0..12).map(Case::draw);
+    let seeds = crate::seeds("TENANT_SEEDS", 0..12).chain(HARD_SEEDS);
+    let cases = seeds.map(Case::draw);
     let found = Vec::from_iter(cases.filter_map(|case| {
         let verdict = case.judge();
         let wrong = Vec::from_iter(verdict.slowdown().into_iter().chain(verdict.breach));

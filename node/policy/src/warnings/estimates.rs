@@ -7,7 +7,7 @@ use weir_proto::v1 as wire;
 
 /// Follows each remedy that names these keys. A file is checked without its cluster, whose level is thus unknown.
 const NEEDS_LEVEL: &str =
-    "if the cluster is still below feature level 6, run `weir ctl upgrade` first";
+    "if the cluster is still below feature level 5, run `weir ctl upgrade` first";
 
 /// A sentence for each likely mistake.
 pub(super) fn of(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<String> {
@@ -55,8 +55,8 @@ fn soft_budget(limit: &wire::ScopedLimit, policy: &wire::Policy) -> Option<Strin
     let is_unset = [limit.estimate(), policy.estimate()] == [wire::Estimate::Unspecified; 2];
     let counts_use = limit.provider_counts() != wire::ProviderCounts::Reservation;
     (is_budget(limit, policy) && is_unset && counts_use && !limit.overdraft).then(|| {
-        "calls that cost more than their learned estimates can overshoot this budget; set overdraft = true in it \
-         for a hard one, or estimate = \"learned\" to accept that"
+        "calls that cost more than their learned estimates can overshoot this budget; set estimate = \"reserve\" and \
+         reserve_max = \"$0.25\" in it for a firmer one, or estimate = \"learned\" to accept that"
             .into()
     })
 }
@@ -108,13 +108,21 @@ fn overruled(
 
 /// A limit with an overdraft makes calls reserve their whole upper bound in all limits of its dimension.
 fn beside_overdraft(limit: &wire::ScopedLimit, limits: &[wire::ScopedLimit]) -> Option<String> {
-    let is_quota = limit.kind() == wire::ScopedKind::Fixed && limit.each.is_some();
+    let is_fixed = limit.kind() == wire::ScopedKind::Fixed;
     let other = limits
         .iter()
         .find(|it| it.overdraft && it.dimension == limit.dimension)?;
-    (is_quota && !limit.overdraft).then(|| {
+    let remedy = match (is_fixed, limit.reserve_max) {
+        (true, None) if limit.each.is_some() => "set overdraft = true in both",
+        (true, Some(_)) => {
+            "its reserve_max has no effect, so set overdraft = true in place of that and estimate"
+        }
+        (false, Some(_)) => "its reserve_max has no effect",
+        (_, None) => return None,
+    };
+    (!limit.overdraft).then(|| {
         format!(
-            "limit {:?} refuses a call unless its whole upper bound fits, which limit {:?} makes it reserve; set overdraft = true in both",
+            "limit {:?} refuses a call unless its whole upper bound fits, which limit {:?} makes it reserve; {remedy}",
             limit.name, other.name
         )
     })

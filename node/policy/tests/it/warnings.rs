@@ -5,10 +5,10 @@ use crate::{file, target};
 /// The keys of a target, those of its limit beside `per`, and a part of the one warning, if there is one.
 #[rustfmt::skip]
 const CASES: &[(&str, &str, Option<&str>)] = &[
-    ("PRICES", "cap = '$5', each = 'tenant'", Some("can overshoot this budget; set overdraft = true")),
+    ("PRICES", "cap = '$5', each = 'tenant'", Some("can overshoot this budget; set estimate = \"reserve\" and reserve_max")),
     ("PRICES", "BUDGET", None),
     ("PRICES\nestimate = 'reserve'", "cap = '$5', each = 'tenant'", Some("add reserve_max = \"$0.25\"")),
-    ("PRICES\nestimate = 'reserve'", "cap = '$5', each = 'tenant'", Some("if the cluster is still below feature level 6")),
+    ("PRICES\nestimate = 'reserve'", "cap = '$5', each = 'tenant'", Some("if the cluster is still below feature level 5")),
     ("PRICES\nestimate = 'reserve'", "cap = '$5', each = 'tenant', reserve_max = '$5'", None),
     ("PRICES\nestimate = 'learned'", "cap = '$5', each = 'tenant'", None),
     ("PRICES", "cap = '$5', each = 'tenant', estimate = 'learned'", None),
@@ -193,4 +193,12 @@ fn a_repeated_slip_does_not_fill_the_screen() {
     let limit = "UNITS, each = 'tenant', caps.'tier:gold' = 2";
     let found = warnings(&format!("tiers.gold = [{tenants}]"), limit);
     assert_eq!(found[20..], ["480 more warnings are not shown"]);
+}
+
+#[test]
+fn a_reserve_max_that_a_hard_budget_overrules_draws_a_warning() {
+    let shared = "cap = '$5', enforced_by = 'us', estimate = 'reserve', reserve_max = '$0.25'";
+    let found = warnings("PRICES\nbudget = '$20/month'", shared);
+    let is_right = |it: &String| it.contains("its reserve_max has no effect");
+    assert!(found.len() == 1 && is_right(&found[0]), "{found:?}");
 }

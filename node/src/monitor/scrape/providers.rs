@@ -175,7 +175,8 @@ impl Providers {
             let is_down = |health| u64::from(account.health == health);
             SCOPES.map(|(health, word)| (labels.and("scope", word), is_down(health)))
         });
-        let help = "1 while an upstream's account is down, by scope: for all tenants or for some";
+        let help =
+            "1 while routed calls avoid a failing upstream's model, by scope: all or some tenants";
         gauge(encoder, "provider_down", help, downs)?;
         for (name, help, value) in LIMIT_GAUGES {
             let limits = self.accounts().flat_map(|(labels, account)| {
