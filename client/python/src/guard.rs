@@ -23,6 +23,8 @@ use weir_client::{Error, EstimateCause, Extension, Outcome, Receipt, ResponseRec
 pub(crate) struct Guard {
     held: ProcessLocal<Arc<Held>>,
     released: AtomicBool,
+    /// True if a routed call was released with a success that begins with a refusal.
+    is_refused: AtomicBool,
     #[pyo3(get)]
     charged: BTreeMap<String, u64>,
     #[pyo3(get)]
@@ -70,6 +72,7 @@ impl Guard {
         Guard {
             held: ProcessLocal::new(held.owner.runtime, Arc::new(held)),
             released: AtomicBool::new(false),
+            is_refused: AtomicBool::new(false),
             charged,
             ungated,
             prepaid,
@@ -145,11 +148,11 @@ impl Guard {
         self.handle.as_ref().map(ToString::to_string)
     }
 
-    /// Whether the call should fail over, once a release with a response has been answered.
+    /// True if the response of the release lets the call fail over. Until the node has answered, only a success is judged.
     #[getter]
-    fn fail_over(&self) -> Option<bool> {
-        let (_, read) = self.held.get().ok()?.answer.get()?;
-        read.map(|it| it.fail_over)
+    fn fail_over(&self) -> bool {
+        let answer = self.held.get().ok().and_then(|it| it.answer.get()?.1);
+        answer.is_some_and(|it| it.fail_over) || self.is_refused.load(Ordering::Relaxed)
     }
 
     fn is_current(&self) -> PyResult<bool> {
@@ -201,6 +204,8 @@ impl Guard {
             return Ok(());
         }
         let response = response.take(ended)?;
+        let is_refused = self.upstream.is_some() && response.begins_with_refusal();
+        self.is_refused.store(is_refused, Ordering::Relaxed);
         self.end(py, |guard| async move {
             let read = guard.settle_response(response, actual).await?;
             Ok((read.receipt, Some(read)))

@@ -93,6 +93,12 @@ impl Response {
         *slot = slot.take().map(provider::Response::failed);
     }
 
+    /// Notes that the caller has given the call up.
+    fn leave(&self) {
+        let mut slot = lock(&self.0);
+        *slot = slot.take().map(provider::Response::left);
+    }
+
     /// Another thread may have closed the stream and released its call meanwhile.
     fn feed(&self, chunk: &[u8]) {
         if let Some(response) = &mut *lock(&self.0) {

@@ -5,6 +5,7 @@ import gzip
 import json
 from collections.abc import Iterator
 from contextlib import suppress
+from decimal import Decimal
 from typing import Any
 
 import openai
@@ -281,6 +282,23 @@ def test_a_cancelled_call_is_billed_like_one_that_has_timed_out(weir: Cluster, c
         bills.append((grant.price(), charged(client, call)))
     assert bills[0] == bills[1]
     assert all(bills[0])
+
+
+async def test_a_cancelled_request_is_billed_for_the_time_that_it_ran(
+    weir: Cluster, client: Client, provider: Provider
+) -> None:
+    target = weir.target_with(POLICY % "" + 'prices.model."*" = { input_tokens = "1", output_tokens = "10" }\n')
+    cost, labels = {"input_tokens": 100, "output_tokens": 1}, {"provider": "openai", "model": "m"}
+    provider.script = [Reply(before=provider.silence)]
+    async with http.async_granted_client(verify=False) as sender:
+        with client.admit(target, cost=cost, cost_max={"output_tokens": 4000}, labels=labels) as grant:
+            request = asyncio.create_task(sender.post(provider.url, json=CHAT))
+            await asyncio.to_thread(eventually, lambda: provider.requests, "the call is under way")
+            await asyncio.sleep(1)
+            request.cancel()
+            await asyncio.wait([request])
+    # Its input, and 50 tokens of output for the second.
+    assert (grant.price() or 0) >= Decimal("0.0006")
 
 
 def test_a_gated_function_keeps_its_stop_iteration(client: Client, metered: Call) -> None:

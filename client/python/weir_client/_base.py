@@ -16,7 +16,7 @@ from . import _boto, _native, _process
 from ._answers import Deferral, EstimateCause, Receipt, Settlement, Stats
 from ._call import Call
 from ._common import SENDS_MAX
-from ._limits import HEAD_BYTES_MAX, SHORTAGE_PAUSE_S, SHORTAGE_WAIT_S
+from ._limits import SHORTAGE_PAUSE_S, SHORTAGE_WAIT_S
 from ._money import price_of
 from ._outcome import (
     THROTTLED_STATUSES,
@@ -31,7 +31,7 @@ from ._quota import Remaining
 from ._reading import is_read, split
 from ._response import Verdict, bytes_of_body, response_of, status_of, tier_of
 from ._trace import AskSpan, current_span
-from ._upstream import begins_with_refusal, blames_upstream, has_other
+from ._upstream import blames_upstream, has_other
 from ._use import Use, sendable, use_of, warn
 from ._wait import Way
 from .errors import Unavailable, WeirError, WrongType
@@ -233,8 +233,6 @@ class BaseGrant:
     """That of the reported response, if there was one."""
     _error = ""
     """The body of the error with which the provider has answered, for `failover`."""
-    _head = b""
-    """The start of the body that a routed call has got, likewise."""
     _entered: Token[BaseGrant | None] | None = None
     _sender: object = None
     """Set once a client of `http.granted_client` has taken the grant for its request."""
@@ -321,12 +319,12 @@ class BaseGrant:
             self.release(outcome)
 
     def _give_up(self, *, has_timed_out: bool) -> None:
-        """Releases a call without an answer at its estimate. Its upstream is not to blame if its caller has left."""
-        if has_timed_out:
-            # Without a response, the circuit breaker would not count it.
-            self._report(0, _native.Response(0, [], 0.0), False)
-        else:
-            self.release(FAILED)
+        """Releases a call without an answer. Its upstream is not to blame if its caller has left."""
+        # Without a response, the node would not bill the time that the call ran, nor count a timeout.
+        response = _native.Response(0, [], 0.0)
+        if not has_timed_out:
+            response.leave()
+        self._report(0, response, False)
 
     @property
     def name(self) -> str | None:
@@ -416,7 +414,6 @@ class BaseGrant:
             return None
         # The node may not have answered yet, and an error that only an SDK has found is not in what it has judged.
         is_refused = self._guard.fail_over or blames_upstream(self._status, self._error)
-        is_refused = is_refused or (200 <= self._status < 300 and begins_with_refusal(self._head))
         if not (outcome.kind == "throttled" or outcome.connection_failed or is_refused):
             return None
         left = call.deadline.total_seconds() if isinstance(call.deadline, timedelta) else call.deadline
@@ -494,7 +491,7 @@ class BaseGrant:
         used = None if actual is None else use_of(self._client._rust, self._target, actual, self.charged)
         key = self._stream_to_follow(body) if isinstance(body, dict) and not partial else None
         response = response_of(self._target, status, headers, headers_after)
-        self._scan(response, bytes_of_body(self._target, body if key is None else None))
+        response.feed(bytes_of_body(self._target, body if key is None else None))
         response.describe(tier_of(self._target, service_tier), bool(background))
         if key is None or not isinstance(body, dict):
             self._report(status, response, not partial, used)
@@ -522,12 +519,6 @@ class BaseGrant:
     def _verdict_of_stream(self) -> Verdict | None:
         """The verdict while a reported stream is still being read."""
         return Verdict("ok", 0.0) if self._end_stream is not None and not self._guard.released else None
-
-    def _scan(self, response: _native.Response, chunk: bytes) -> None:
-        """Takes the next bytes of the response's body, without content encoding."""
-        response.feed(chunk)
-        if (room := HEAD_BYTES_MAX - len(self._head)) and self.upstream is not None:
-            self._head += chunk[:room]
 
     def _report(self, status: int, response: _native.Response, ended: bool, used: dict[str, int] | None = None) -> None:
         if not self._guard.released:

@@ -26,7 +26,5 @@ SECONDS_MAX = 366 * 86_400
 USAGE_ITEMS_MAX = 1_024
 # Keys of read usages that are remembered before the unused ones are looked for, so that a search serves many calls.
 SWEEP_KEYS_MIN = 256
-# Bytes of a routed call's answer that are kept to see if it begins with an error: as many as the cluster reads of one.
-HEAD_BYTES_MAX = 4_096
 # Tasks whose failed upstreams a process remembers, at about 300 bytes each. Those that failed first are forgotten.
 FAILED_TASKS_MAX = 10_000

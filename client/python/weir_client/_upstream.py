@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import json
-import re
 from collections import OrderedDict
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -21,8 +19,6 @@ if TYPE_CHECKING:
 # No upstream has this name. A call that avoids any name is never the probe of an upstream that is down.
 _NO_PROBE = "(retry)"
 
-# What may stand before the JSON of a first event: the other lines of server-sent events, or the start of an array.
-_BEFORE_EVENT = re.compile(r"\s*(?:(?:event|id|retry)?:[^\r\n]*[\r\n]\s*)*(?:data:|\[)?\s*")
 
 _granted: ContextVar[str | None] = ContextVar("weir_upstream", default=None)
 # By task, the latest last. Each step is atomic, and unlike a lock that is safe across forks.
@@ -77,22 +73,6 @@ def blames_upstream(status: int, error: str) -> bool:
     text = error.lower()
     is_own = status >= 500 or status in OWN_STATUSES or any(it in text for it in OWN_CAUSES)
     return is_own and status not in PROXY_TIMEOUTS
-
-
-def begins_with_refusal(head: bytes) -> bool:
-    """True if the body of a success begins with an error that would blame its upstream under a status of its own."""
-    text = head.decode("utf-8-sig", errors="replace")
-    try:
-        event, _ = json.JSONDecoder().raw_decode(_BEFORE_EVENT.sub("", text, count=1))
-    except (ValueError, RecursionError):
-        return False
-    if not isinstance(event, dict) or not (event.get("error") or event.get("type") == "error") or event.get("usage"):
-        return False
-    # Gemini and OpenRouter give the status as the code, and Anthropic and OpenAI have types for a server's failure.
-    error = json.dumps(event)
-    code = re.search(r'"code": ([45]\d\d)\b', error)
-    is_servers = '"api_error"' in error or '"server_error"' in error
-    return blames_upstream(int(code[1]) if code else 500 if is_servers else 400, error)
 
 
 def has_other(call: Call, upstream: str | None) -> bool:

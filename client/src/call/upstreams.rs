@@ -3,7 +3,9 @@
 use super::Call;
 use crate::Guard;
 use crate::limits::SENDS_MAX;
+use crate::provider::Response;
 use std::fmt;
+use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::limits::NAME_BYTES_MAX;
 use weir_proto::call::affinity_of;
@@ -105,10 +107,14 @@ impl Guard {
 
     /// Like [`Guard::failover`], after the upstream has answered with this status and body. `None` also unless the status is 401 to
     /// 404, 408, 429 or 5xx, or the error is about the upstream's billing, key, account, load or model. So it is after a 504 or a 524,
-    /// since the upstream may still serve and bill the call.
+    /// since the upstream may still serve and bill the call. An error with which the body of a success begins counts like the
+    /// status that it stands for.
     pub fn failover_after(&self, call: &Call, status: u16, body: impl AsRef<[u8]>) -> Option<Call> {
-        self.failover(call)
-            .filter(|_| is_refusal(status, body.as_ref()))
+        let next = self.failover(call)?;
+        let mut response = Response::new("POST", status, [("", ""); 0], Duration::ZERO);
+        response.feed(body.as_ref());
+        response.end();
+        (is_refusal(status, body.as_ref()) || response.begins_with_refusal()).then_some(next)
     }
 }
 

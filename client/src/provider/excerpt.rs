@@ -18,7 +18,7 @@ pub(super) enum Subject {
     Error(Quotes),
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Excerpt {
     pub(super) subject: Subject,
     /// The open containers, each with its name in its parent.

@@ -39,7 +39,7 @@ struct Level {
 }
 
 /// What the fields of one document have said so far. They may come in any order.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Document {
     /// True if it is the last event, whose usage may be yet to come.
     is_last: bool,
@@ -50,7 +50,7 @@ struct Document {
     is_pending: bool,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Finder {
     pub(super) usage: Usage,
     /// The last error, as a document.

@@ -21,7 +21,7 @@ enum Part {
     Lost,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Frames {
     part: Part,
     /// The bytes of the part that have come.
@@ -145,7 +145,7 @@ fn split_header(bytes: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
 }
 
 /// The state of decoding an envelope's field `bytes`.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Base64 {
     is_in_field: bool,
     /// The bits that make no whole byte yet are the lowest `count` of these.

@@ -39,7 +39,7 @@ enum State {
     InAtom,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Lexer {
     state: State,
     /// A bit for each entered container, the innermost lowest: 1 for an object.

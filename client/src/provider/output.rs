@@ -65,7 +65,7 @@ enum Escape {
 }
 
 /// The bytes of output in UTF-8, without JSON's escapes.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Output {
     of_ended_events: u64,
     of_event: u64,

@@ -10,7 +10,7 @@ use weir_proto::limits::{
     RESPONSE_HEADER_NAME_BYTES_MAX, RESPONSE_HEADER_VALUE_BYTES_MAX, RESPONSE_HEADERS_MAX,
     RESPONSE_NAME_BYTES_MAX,
 };
-use weir_proto::response::{counts_tokens, is_passed_on};
+use weir_proto::response::{CALLER_LEFT, counts_tokens, is_passed_on};
 use weir_proto::v1;
 use weir_usage::Tier;
 
@@ -45,6 +45,8 @@ pub struct Response {
     is_renamed: bool,
     /// True if the caller says that its call has failed, whatever the provider did.
     pub(crate) has_failed: bool,
+    /// True if the caller has given the call up.
+    is_left: bool,
 }
 
 impl Response {
@@ -87,6 +89,7 @@ impl Response {
             starts_job: false,
             is_renamed: false,
             has_failed: false,
+            is_left: false,
         }
     }
 
@@ -182,6 +185,15 @@ impl Response {
         Response { is_renamed, ..self }
     }
 
+    /// Says that the caller has given the call up. If no answer has come yet, that counts against no upstream. No part of the
+    /// stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn left(mut self) -> Response {
+        self.is_left = true;
+        self
+    }
+
     /// True if the caller has said that the call goes on, and so knows that it has to settle it again.
     pub(crate) fn is_declared_background(&self) -> bool {
         self.is_background
@@ -222,6 +234,21 @@ impl Response {
     #[doc(hidden)]
     pub fn has_error(&self) -> bool {
         self.body.as_ref().is_some_and(|it| it.has_error())
+    }
+
+    /// True for a success whose body has, before any output, an error after which a routed call fails over. No part of the
+    /// stable interface.
+    #[doc(hidden)]
+    pub fn begins_with_refusal(&self) -> bool {
+        let body = self
+            .body
+            .as_ref()
+            .filter(|it| self.status < 300 && it.has_error());
+        body.is_some_and(|it| {
+            let mut found = it.clone().finish(self.has_ended);
+            found.status = self.status.into();
+            weir_proto::failover::follows(&found)
+        })
     }
 
     /// False if the body so far shows that more must follow. `needs_last_event` says that its kind of stream has one.
@@ -270,6 +297,9 @@ impl From<Response> for v1::ProviderResponse {
         let mut found = found.unwrap_or_default();
         if response.is_renamed {
             found.model.clear();
+        }
+        if response.is_left && response.status == 0 {
+            CALLER_LEFT.clone_into(&mut found.error);
         }
         let in_body = Some(found.service_tier).filter(|it| !it.is_empty());
         let tier = response.tier.or(response.tier_of_path.map(str::to_owned));

@@ -24,7 +24,7 @@ enum Format {
     Frames,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Stream {
     format: Format,
     /// True if the status says that the body is an error.

@@ -12,7 +12,7 @@ use std::time::Duration;
 use weir_admission::DimensionName;
 use weir_admission::lean::IntoTree as _;
 use weir_admission::limits::UNITS_MAX;
-use weir_proto::response::{CALLER_LEFT, counts_tokens};
+use weir_proto::response::counts_tokens;
 use weir_proto::v1::ProviderResponse;
 use weir_usage::limits::BYTES_PER_TOKEN;
 
@@ -84,12 +84,10 @@ impl Running {
     /// The booking is still marked as an estimate. If no answer has come yet, that counts against no upstream.
     pub fn abandon(&mut self, input_tokens: u64) {
         if let Some((guard, response)) = self.call.take() {
-            guard.settle_response_later_with(response, |response, guard| {
+            guard.settle_response_later_with(response.left(), |response, guard| {
                 let charged = guard.charged().get(DimensionName::TOKENS).copied();
                 let used = use_of_abandoned(response, input_tokens, charged.unwrap_or(0));
-                if response.status == 0 {
-                    CALLER_LEFT.clone_into(&mut response.error);
-                }
+
                 let used = used.into_iter().flatten();
                 used.map(|(name, units)| (name.to_owned(), units))
                     .into_tree()
@@ -167,7 +165,7 @@ fn use_of_abandoned(
 ) -> Option<[(&'static str, u64); 2]> {
     let is_counted =
         !response.usage.is_empty() || response.headers.keys().any(|it| counts_tokens(it));
-    let is_refused = response.status >= 300 || !response.error.is_empty();
+    let is_refused = response.status >= 300 || (response.status > 0 && !response.error.is_empty());
     if input == 0 || !response.partial || is_counted || is_refused {
         return None;
     }

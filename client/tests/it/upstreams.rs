@@ -220,3 +220,21 @@ async fn all_tries_of_a_call_share_its_deadline() {
     sleep(SECOND * 4).await;
     assert!(guard.failover(&call).is_none());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_success_that_begins_with_an_error_fails_over() {
+    let (_fake, client) = start(|it| it).await;
+    let guard = client.admit_wait(&call()).await.unwrap();
+    let event = |kind: &str| format!("event: error\ndata: {{\"error\":{{\"type\":\"{kind}\"}}}}\n\n");
+    let word = "data: {\"choices\":[{\"delta\":{\"content\":\"overloaded\"}}]}\n\n";
+    for (body, goes_on) in [
+        (event("overloaded_error"), true),
+        (r#"[{"error":{"code":503}}]"#.to_owned(), true),
+        (event("invalid_request_error"), false),
+        (word.to_owned(), false),
+        (word.to_owned() + &event("overloaded_error"), false),
+    ] {
+        let next = guard.failover_after(&call(), 200, &body);
+        assert_eq!(next.is_some(), goes_on, "{body}");
+    }
+}

@@ -4,7 +4,6 @@ import threading
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
-from functools import partial
 from typing import Any
 
 from .. import _native
@@ -60,7 +59,6 @@ class Body:
     def __init__(self, response: Any, grant: BaseGrant, scanner: _native.Response) -> None:
         self._grant: BaseGrant | None = grant
         self._stream, self._scanner, self._status = response.stream, scanner, response.status_code
-        self._feed = scanner.feed if grant.upstream is None else partial(grant._scan, scanner)
         self._extend_at = time.monotonic() + EXTEND_EVERY_S
         self._ahead: list[bytes] = []
         self._rest: Any = None
@@ -71,7 +69,7 @@ class Body:
         if "content-encoding" in response.headers:
             # The library raises the same error again when the body is read.
             with suppress(Exception):
-                self._decoder = response._decoder = Decoder(response, self._feed)
+                self._decoder = response._decoder = Decoder(response, scanner.feed)
 
     def __del__(self) -> None:
         self._release(ended=False)
@@ -161,7 +159,7 @@ class Body:
         if self._grant is not None:
             self._grant._is_reading = True
         if self._decoder is None:
-            self._feed(chunk if type(chunk) is bytes else bytes(chunk))
+            self._scanner.feed(chunk if type(chunk) is bytes else bytes(chunk))
         if time.monotonic() > self._extend_at and self._grant is not None:
             self._extend_at = time.monotonic() + EXTEND_EVERY_S
             # In a thread of its own, so that no chunk waits for the cluster.

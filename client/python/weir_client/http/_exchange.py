@@ -267,7 +267,7 @@ def follow(library: Any, grant: BaseGrant, request: Any, response: Any, sent_at:
     scanner = _native.Response(response.status_code, headers, after, request.method, url.path, answers, url.host)
     response.extensions[GRANT] = grant.name
     if response.is_stream_consumed:
-        grant._scan(scanner, getattr(response, "_content", b""))
+        scanner.feed(getattr(response, "_content", b""))
         grant._report(response.status_code, scanner, True)
         return None
     body: Body = mixed(Body, library.SyncByteStream, library.AsyncByteStream)(response, grant, scanner)

@@ -4,7 +4,7 @@ use crate::limits::CHOICES_MAX;
 use std::collections::BTreeMap;
 
 /// The alternative answers to one request, which Gemini calls candidates.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(in crate::provider) struct Choices {
     /// How many the request has asked for; 0 if that is unknown. One may stop before another has begun.
     pub(in crate::provider) expected: u64,

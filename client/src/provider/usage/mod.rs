@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use weir_proto::limits::RESPONSE_USAGE_BYTES_MAX;
 
 /// The usage objects of one body, merged.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Usage {
     fields: Map<String, Value>,
     /// An upper bound of the bytes that the fields take as JSON.
@@ -106,7 +106,7 @@ impl Usage {
 }
 
 /// The names of what an answer shows beside its usage, and what may have a fee. The cluster's profile knows which are free.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Extras(BTreeSet<String>);
 
 impl Extras {

@@ -32,7 +32,7 @@ enum ItemField {
 }
 
 /// The searches among the items of one `output`.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(in crate::provider) struct Searches {
     counts: Counts,
     depth: Depth,
