@@ -21,6 +21,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
 use weir_admission::TargetName;
+use weir_proto::frame::Charged;
 use weir_proto::v1::{
     AdmitRequest, CancelRequest, GetTargetRequest, ReleaseRequest, ReportRequest, ReportStatus,
 };
@@ -36,11 +37,8 @@ pub(crate) struct BackgroundJob {
 }
 
 pub(crate) enum BackgroundJobKind {
-    Release {
-        request: ReleaseRequest,
-        /// If the request leaves its outcome to the node: one that names it, for a node from before responses.
-        plain: Option<Box<ReleaseRequest>>,
-    },
+    /// With the grant's charge, which is needed to [amend](Shared::amend) it.
+    Release(ReleaseRequest, Charged),
     Cancel(CancelRequest),
     /// Sent only once: the next ask undoes the grant anyway.
     CancelOnce(CancelRequest),
@@ -313,25 +311,27 @@ impl Background {
     }
 }
 
-async fn run_job(shared: Arc<Shared>, shard: ShardKey, job: BackgroundJob) -> Subtask {
+async fn run_job(shared: Arc<Shared>, shard: ShardKey, mut job: BackgroundJob) -> Subtask {
     let destination = Destination::Target(job.target.clone());
     let until = job.queued_at + RETRY_MAX;
     let try_timeout = shared.options.try_timeout;
-    let undelivered = match &job.kind {
-        BackgroundJobKind::Release { request, plain } => {
-            let deliver = |request| shared.deliver_release(&destination, request, until, job.again);
-            match (deliver(request).await, plain) {
-                (Err(failure), Some(plain)) if failure.is_invalid() => deliver(plain).await.err(),
-                (delivered, _) => delivered.err(),
+    let undelivered = match &mut job.kind {
+        BackgroundJobKind::Release(request, charged) => loop {
+            let delivered = shared
+                .deliver_release(&destination, request, until, job.again)
+                .await;
+            match delivered {
+                Err(failure) if shared.amend(request, &failure, charged.get()) => {}
+                delivered => break delivered.err(),
             }
-        }
+        },
         BackgroundJobKind::Cancel(request) => shared
-            .deliver_on(&destination, request, try_timeout, until, job.again)
+            .deliver_on(&destination, &*request, try_timeout, until, job.again)
             .await
             .err(),
         BackgroundJobKind::CancelOnce(request) => {
             let sent = shared
-                .send_to(&destination, request, shared.try_timeout(shard) * 2)
+                .send_to(&destination, &*request, shared.try_timeout(shard) * 2)
                 .await;
             if let Err(failure) = sent {
                 tracing::debug!(?failure, "a late grant was not returned at once");

@@ -24,6 +24,7 @@ use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 use tonic::transport::Endpoint;
 use weir_admission::TargetName;
+use weir_proto::frame::Charged;
 use weir_proto::v1::{CancelStatus, ReleaseRequest};
 
 /// A client of one cluster. Cheap to clone: clones share routes, connections and counters.
@@ -325,8 +326,11 @@ impl Owner {
 
     /// Queues the release of a grant; `again` if it was sent before.
     pub(crate) fn release_later(&self, target: TargetName, request: ReleaseRequest, again: bool) {
-        let plain = None;
-        self.queue_job(target, BackgroundJobKind::Release { request, plain }, again);
+        self.queue_job(
+            target,
+            BackgroundJobKind::Release(request, Charged::default()),
+            again,
+        );
     }
 
     /// Queues a job; `again` if its request was sent before.

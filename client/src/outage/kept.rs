@@ -53,27 +53,6 @@ pub fn aged(mut release: wire::ReleaseRequest, age: Duration) -> wire::ReleaseRe
     release
 }
 
-/// What to send in place of a release that a node has refused as invalid: it ends the grant, and the call keeps its estimate.
-/// `None` if there is nothing to leave out, or if it is the step of a prepaid grant, which needs its sums.
-pub(crate) fn without_result(release: &wire::ReleaseRequest) -> Option<wire::ReleaseRequest> {
-    let mut bare = wire::ReleaseRequest {
-        actual: BTreeMap::new(),
-        throttled_dimension: String::new(),
-        response: None,
-        connection_failed: false,
-        ..release.clone()
-    };
-    if release.outcome() == wire::CallOutcome::Unspecified {
-        let read = release.response.as_ref().map(local::outcome);
-        bare.set_outcome(if matches!(read, Some(Outcome::Throttled { .. })) {
-            wire::CallOutcome::Throttled
-        } else {
-            wire::CallOutcome::Failed
-        });
-    }
-    (release.prepaid.is_none() && bare != *release).then_some(bare)
-}
-
 /// One release that waits.
 #[derive(Debug)]
 pub(crate) struct KeptRelease {

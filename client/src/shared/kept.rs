@@ -1,21 +1,25 @@
-//! Sends the releases that are [kept](crate::outage::kept) through an outage.
+//! Sends the releases that are [kept](crate::outage::kept) through an outage, and amends those that a node refuses.
 
 use super::{Destination, Shared, follow_hints};
 use crate::background::{BackgroundJob, BackgroundJobKind};
+use crate::call::guard::release_of;
 use crate::limits::{PROBE_MAX, PROBE_MIN, REPORT_RETRY_MAX, RETRY_IN_MAX};
 use crate::lock::lock;
-use crate::outage::kept::{KeptRelease, aged, without_result};
+use crate::outage::kept::{KeptRelease, aged};
+use crate::provider::local;
 use crate::routing::shard_table::ShardKey;
 use crate::transport::failure::Failure;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use weir_proto::v1::{ReleaseRequest, ReleaseResponse};
+use weir_proto::v1::CallOutcome;
+use weir_proto::v1::ReleaseRequest;
 
 impl Shared {
     /// Keeps the release of a job, after this `failure` if it was sent. False if the job is not worth keeping, or has no room.
     pub(crate) fn keep_release(&self, job: &BackgroundJob, failure: Option<&Failure>) -> bool {
-        let BackgroundJobKind::Release { request, .. } = &job.kind else {
+        let BackgroundJobKind::Release(request, _) = &job.kind else {
             return false;
         };
         // The last step of a prepaid grant has the totals of all earlier ones.
@@ -71,19 +75,15 @@ impl Shared {
         }
         let mut request = aged(release.request.clone(), age);
         let destination = Destination::Target(release.target.clone());
-        let mut sent = self.try_kept(shard, &destination, &request).await;
-        if sent.as_ref().is_err_and(Failure::is_invalid)
-            && let Some(bare) = without_result(&request)
-        {
-            // A mistake in the result must not keep the call's slots taken.
-            let is_due = lock(&self.kept).is_warning_due(Instant::now());
-            if is_due && let Err(failure) = sent {
-                let why = failure.into_error();
-                tracing::warn!("a call keeps its estimate, because its result was refused: {why}");
+        // Nobody waits for it, and a slow shard must not get it twice.
+        let timeout = self.try_timeout(shard).max(self.options.patience()) * 2;
+        let sent = loop {
+            let sent = follow_hints(|| self.send_to(&destination, &request, timeout)).await;
+            match sent {
+                Err(failure) if self.amend(&mut request, &failure, &BTreeMap::new()) => {}
+                sent => break sent,
             }
-            request = bare;
-            sent = self.try_kept(shard, &destination, &request).await;
-        }
+        };
         let is_delivered = sent.is_ok();
         match sent {
             Ok(answer) => {
@@ -103,16 +103,40 @@ impl Shared {
         self.job_done(is_delivered);
     }
 
-    /// Sends a release once, and follows the hints to its leader.
-    async fn try_kept(
+    /// Turns a release that a node has refused as invalid into one that ends its grant all the same, since a mistake in the result
+    /// must not keep the call's slots taken. False after any other `failure`, if there is nothing to leave out, and for the step of
+    /// a prepaid grant, which needs its sums.
+    ///
+    /// A cluster before feature level 5 may only insist on an outcome, so it first gets the use as this client reads it.
+    pub(crate) fn amend(
         &self,
-        shard: ShardKey,
-        destination: &Destination,
-        request: &ReleaseRequest,
-    ) -> Result<ReleaseResponse, Failure> {
-        // Nobody waits for it, and a slow shard must not get it twice.
-        let timeout = self.try_timeout(shard).max(self.options.patience()) * 2;
-        follow_hints(|| self.send_to(destination, request, timeout)).await
+        release: &mut ReleaseRequest,
+        failure: &Failure,
+        charged: &BTreeMap<String, u64>,
+    ) -> bool {
+        if !failure.is_invalid() || release.prepaid.is_some() {
+            return false;
+        }
+        let refused = release.clone();
+        if let Some(response) = release.response.take() {
+            if release.outcome() == CallOutcome::Unspecified {
+                let read = release_of(local::outcome(&response), BTreeMap::new(), None);
+                (release.outcome, release.retry_after_us) = (read.outcome, read.retry_after_us);
+            }
+            if !self.bills_calls() {
+                local::add_usage(&response, charged, &mut release.actual);
+                return true;
+            }
+        }
+        release.actual.clear();
+        release.throttled_dimension.clear();
+        release.connection_failed = false;
+        let is_amended = *release != refused;
+        if is_amended && lock(&self.kept).is_warning_due(Instant::now()) {
+            let why = failure.clone().into_error();
+            tracing::warn!("a call keeps its estimate, because its result was refused: {why}");
+        }
+        is_amended
     }
 
     fn stall_releases(&self, shard: ShardKey, failure: &Failure) {

@@ -108,6 +108,8 @@ pub(crate) struct World {
     pub(crate) verdict: (Verdict, u64),
     /// Whether releases need an outcome, as with nodes from before responses.
     pub(crate) needs_outcome: bool,
+    /// Whether a release with a use or a response is refused as malformed.
+    pub(crate) refuses_results: bool,
     pub(crate) feature_level: u32,
     /// The nodes whose routes are those of an empty directory.
     pub(crate) empty: Vec<u64>,
@@ -229,7 +231,7 @@ impl Fake {
             price_pico_usd: None,
             fail_over: None,
             verdict: (Verdict::Unspecified, 0),
-            needs_outcome: false,
+            needs_outcome: false, refuses_results: false,
             feature_level: 0,
             empty: Vec::new(),
             estimated: Default::default(),
@@ -592,6 +594,10 @@ impl AdmissionService for Node {
     ) -> Result<Response<ReleaseResponse>, Status> {
         if self.world().needs_outcome && request.get_ref().outcome() == CallOutcome::Unspecified {
             return Err(WireError::new(Reason::Malformed, "outcome must be set").to_status());
+        }
+        let has_result = !request.get_ref().actual.is_empty() || request.get_ref().response.is_some();
+        if self.world().refuses_results && has_result {
+            return Err(WireError::new(Reason::Malformed, "actual is wrong").to_status());
         }
         let takes = self.world().release_takes;
         let answer = self.decider(&request).deliver(|world| {

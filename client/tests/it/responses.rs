@@ -4,7 +4,7 @@ use super::fake::Fake;
 use super::net::Link;
 use std::time::Duration;
 use weir_client::provider::{Response, Verdict};
-use weir_client::{Call, Client, Error, EstimateCause, Guard, Settlement};
+use weir_client::{Call, Client, Error, EstimateCause, Guard, Outcome, Settlement};
 use weir_proto::v1::{self, CallOutcome};
 
 const NOTHING: [(&str, u64); 0] = [];
@@ -112,6 +112,25 @@ async fn an_older_node_gets_it_from_the_background_too() {
     let [release] = fake.world().releases.clone().try_into().unwrap();
     assert_eq!(release.outcome(), CallOutcome::Throttled);
     assert_eq!(release.retry_after_us, 2_000_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_malformed_release_is_sent_again_without_its_result() {
+    let fake = Fake::start();
+    fake.world().feature_level = 5;
+    fake.world().refuses_results = true;
+    let client = fake.client();
+    let refused = admitted(&client).await.settle(Outcome::Ok, [("tokens", 7)]);
+    assert!(matches!(refused.await, Err(Error::Invalid { .. })));
+    let guard = admitted(&client).await;
+    let read = guard.settle_response(response(200, &[], USAGE), NOTHING);
+    assert_eq!(read.await.unwrap().verdict, Verdict::Ok);
+    let guard = admitted(&client).await;
+    guard.settle_response_later(response(500, &[], USAGE));
+    assert_eq!(client.shutdown().await.releases_lost, 0);
+    let releases = fake.world().releases.clone();
+    let outcomes = Vec::from_iter(releases.iter().map(|it| it.outcome()));
+    assert_eq!(outcomes, [CallOutcome::Ok, CallOutcome::Ok, CallOutcome::Failed]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -19,7 +19,6 @@ use self::heartbeat::Schedule;
 use self::live_grant::GuardTask;
 pub(crate) use self::live_grant::LiveGrant;
 pub use self::outcome::{Outcome, Receipt, ResponseReceipt, Settlement};
-use self::release::End;
 pub(crate) use self::release::release_of;
 pub use self::remaining::Remaining;
 use crate::call::attempt::AttemptDriver;
@@ -57,10 +56,12 @@ struct Parts {
     target: TargetName,
     right: Right,
     charged: Charged,
-    /// The outcome to release when the guard is dropped; `None` when nothing is left to do.
-    end: Option<End>,
-    /// True once a release was sent.
-    released: bool,
+    /// True until the call has ended, or someone else has to end it.
+    is_open: bool,
+    /// The release or the prepaid step that is not answered yet. Dropping the guard leaves it to the background task.
+    release: Option<Box<v1::ReleaseRequest>>,
+    /// True once that was sent.
+    was_sent: bool,
     /// The task that tells the cluster when a long call was sent, while the cluster waits to hear that.
     confirmation: Option<GuardTask>,
     /// The task that sends heartbeats, while the call has slots.
@@ -71,8 +72,6 @@ struct Parts {
     upstream: Option<Box<str>>,
     /// The end of the call's deadline, which a failover keeps.
     deadline_at: Option<Instant>,
-    /// True if the release says that no connection could be made.
-    connection_failed: bool,
 }
 
 /// The permission on which a guard's call is sent.
@@ -115,15 +114,15 @@ impl Guard {
             target,
             right,
             charged: Charged::default(),
-            end: Some(End::unknown()),
-            released: false,
+            is_open: true,
+            release: None,
+            was_sent: false,
             confirmation: None,
             heartbeats: None,
             would_hold: None,
             remaining: Vec::new(),
             upstream: None,
             deadline_at: None,
-            connection_failed: false,
         }))
     }
 
@@ -293,9 +292,7 @@ impl Guard {
                 ));
             }
         };
-        self.0.end = None;
-        self.0.confirmation = None;
-        self.0.heartbeats = None;
+        (self.0.is_open, self.0.confirmation, self.0.heartbeats) = (false, None, None);
         grant.count_last_check(&self.0.owner.shared);
         let missed = *lock(&grant.lateness);
         Ok(Some(AttemptDriver::resume(
@@ -314,7 +311,7 @@ impl Guard {
     /// heartbeats stop: unless [`crate::Client::resume`] takes them up, its slots are freed after their TTL.
     pub fn detach(mut self) -> Option<Grant> {
         match &self.0.right {
-            Right::Granted { .. } | Right::Resumed { .. } => self.0.end = None,
+            Right::Granted { .. } | Right::Resumed { .. } => self.0.is_open = false,
             Right::Ungated { .. } => {}
             Right::Prepaid(call) => call.hot_key().cannot_detach(),
         }

@@ -1,6 +1,6 @@
 //! Guards and prepaid grants: the guard of an ask that refills a cache, and the end of a call that ran on such a grant.
 
-use super::{Guard, Outcome, Parts, Receipt, ResponseReceipt, Right, Settlement};
+use super::{Guard, Outcome, Receipt, ResponseReceipt, Right, Settlement};
 use crate::Error;
 use crate::call::check_amounts;
 use crate::call::prepaid::{Missed, PrepaidCall};
@@ -12,9 +12,8 @@ use crate::provider::Verdict;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
 use weir_admission::TargetName;
-use weir_proto::v1::{ProviderResponse, ReleaseRequest, ReleaseResponse, UsageRules};
+use weir_proto::v1::{ProviderResponse, ReleaseRequest, UsageRules};
 
 impl Guard {
     #[inline]
@@ -61,7 +60,20 @@ impl Guard {
 
     /// Leaves the release to a cache.
     pub(crate) fn hand_over(&mut self) {
-        self.0.end = None;
+        self.0.is_open = false;
+    }
+
+    /// Stops the calls of a prepaid key if the cluster has `read` a refusal in a response, in which this client saw none.
+    pub(super) fn heed(&self, unread: &ResponseReceipt, read: &ResponseReceipt) {
+        let is_refusal =
+            |it: &ResponseReceipt| matches!(it.verdict, Verdict::Throttled | Verdict::Exhausted);
+        let has_to_wait = is_refusal(read) || read.retry_in > Duration::ZERO;
+        if let Right::Prepaid(call) = &self.0.right
+            && has_to_wait
+            && !is_refusal(unread)
+        {
+            call.hot_key().throttled();
+        }
     }
 
     /// Replaces a prepaid call's permit, which is no longer current. `None` if the call has to ask singly.
@@ -111,61 +123,4 @@ pub(super) fn end(
         receipt = receipt.with_doubts(bill.booked.estimated, &ignored);
     }
     (step.map(Box::new), checked.map(|()| receipt))
-}
-
-/// A step that reports an error. Dropping it leaves it to the background task.
-struct Urgent<'a> {
-    guard: &'a Guard,
-    step: Option<ReleaseRequest>,
-    was_sent: bool,
-}
-
-impl Drop for Urgent<'_> {
-    fn drop(&mut self) {
-        if let Some(step) = self.step.take() {
-            let Parts { owner, target, .. } = &*self.guard.0;
-            owner.release_later(target.clone(), step, self.was_sent);
-        }
-    }
-}
-
-impl Guard {
-    /// Sends a step now, as a release is. `None` if that is left to the background task.
-    pub(super) async fn send_step(&self, step: ReleaseRequest) -> Option<ReleaseResponse> {
-        let mut urgent = Urgent {
-            guard: self,
-            step: Some(step.clone()),
-            was_sent: false,
-        };
-        let shared = &self.0.owner.shared;
-        let shard = shared.shard_of(&self.0.target);
-        if shared.shard_table.is_out(shard) {
-            return None;
-        }
-        let until = Instant::now() + shared.answer_within(shard);
-        urgent.was_sent = true;
-        let answer = shared.deliver(&self.0.target, &step, until).await.ok()?;
-        urgent.step = None;
-        Some(answer)
-    }
-
-    /// Sends the step of a response that is an error, and corrects this client's reading by the cluster's.
-    pub(super) async fn send_error(
-        &self,
-        step: ReleaseRequest,
-        unread: ResponseReceipt,
-    ) -> ResponseReceipt {
-        let answer = self.send_step(step).await;
-        let read = unread.read(unread.receipt, answer.as_ref());
-        let is_refusal =
-            |it: &ResponseReceipt| matches!(it.verdict, Verdict::Throttled | Verdict::Exhausted);
-        let has_to_wait = is_refusal(&read) || read.retry_in > Duration::ZERO;
-        if let Right::Prepaid(call) = &self.0.right
-            && has_to_wait
-            && !is_refusal(&unread)
-        {
-            call.hot_key().throttled();
-        }
-        read
-    }
 }

@@ -1,6 +1,6 @@
 //! Ending a guard: with an outcome, with the provider's response, or by dropping it.
 
-use super::{Guard, Outcome, Receipt, ResponseReceipt, Right, Settlement, prepaid};
+use super::{Guard, Outcome, Parts, Receipt, ResponseReceipt, Right, Settlement, prepaid};
 use crate::Error;
 use crate::background::BackgroundJobKind;
 use crate::call::check_amounts;
@@ -19,34 +19,6 @@ use weir_admission::lean::IntoTree as _;
 use weir_admission::limits::CALLER_DURATION_MAX;
 use weir_proto::limits::{RESPONSE_NAME_BYTES_MAX, RESPONSE_USAGE_BYTES_V4_MAX};
 use weir_proto::v1::{self, CallOutcome, ReleaseRequest};
-
-/// How the call ended.
-pub(super) struct End {
-    outcome: Outcome,
-    actual: BTreeMap<String, u64>,
-    /// The provider's response, if it is passed on. `outcome` is then only this client's guess.
-    response: Option<Box<v1::ProviderResponse>>,
-}
-
-impl End {
-    /// The end to assume until the caller says more: the call was sent, so its estimate stays.
-    pub(super) fn unknown() -> End {
-        End {
-            outcome: Outcome::Failed,
-            actual: BTreeMap::new(),
-            response: None,
-        }
-    }
-
-    /// Puts the response's usage in its place, if no node will read it. False if there is none.
-    fn read_locally(&mut self, charged: &BTreeMap<String, u64>) -> bool {
-        let Some(response) = self.response.take() else {
-            return false;
-        };
-        local::add_usage(&response, charged, &mut self.actual);
-        true
-    }
-}
 
 /// A release that says neither which call it is for nor when that was sent. With a response, `outcome` is only this client's guess.
 pub(crate) fn release_of(
@@ -128,13 +100,18 @@ pub(super) fn sendable(
 }
 
 /// Queues the end of an ungated call for its report.
-fn end_ungated(shared: &Shared, call: &UngatedCall, end: End) -> Settlement {
-    let outcome = outcome_to_send(&end.outcome, end.response.as_deref());
+fn end_ungated(shared: &Shared, call: &UngatedCall, end: ReleaseRequest) -> Settlement {
+    let outcome = end.outcome();
     let mut of_older_cluster = end.actual.clone();
-    if let Some(response) = end.response.as_deref().filter(|_| !shared.bills_calls()) {
+    if let Some(response) = end.response.as_ref().filter(|_| !shared.bills_calls()) {
         local::add_usage(response, &call.bound(), &mut of_older_cluster);
     }
-    let end = UngatedEnd::new(outcome, end.actual, end.response, of_older_cluster);
+    let end = UngatedEnd::new(
+        outcome,
+        end.actual,
+        end.response.map(Box::new),
+        of_older_cluster,
+    );
     let mut ungated = lock(&shared.ungated);
     let had_room = !ungated.has_dropped_details();
     let kept = ungated.end(call, end);
@@ -171,11 +148,11 @@ impl Guard {
     ///
     /// A prepaid call is added to the sums of its grant, and only a throttled one waits for the cluster.
     pub async fn settle<N: Into<String>>(
-        mut self,
+        self,
         outcome: Outcome,
         actual: impl IntoIterator<Item = (N, u64)>,
     ) -> Result<Settlement, Error> {
-        Ok(self.settle_once(outcome, actual).await?.settlement)
+        Ok(self.settle_with_receipt(outcome, actual).await?.settlement)
     }
 
     /// Like [`Guard::settle`], and also returns the call's price.
@@ -187,28 +164,8 @@ impl Guard {
         outcome: Outcome,
         actual: impl IntoIterator<Item = (N, u64)>,
     ) -> Result<Receipt, Error> {
-        self.settle_once(outcome, actual).await
-    }
-
-    /// Leaves the guard only to be dropped.
-    async fn settle_once<N: Into<String>>(
-        &mut self,
-        outcome: Outcome,
-        actual: impl IntoIterator<Item = (N, u64)>,
-    ) -> Result<Receipt, Error> {
-        if let Right::Prepaid(call) = &mut self.0.right {
-            let actual = actual.into_iter().map(|(name, units)| (name.into(), units));
-            let used = Used::new::<String>(call.key(), actual);
-            let (step, receipt) = prepaid::end(call, outcome, used, None);
-            if let Some(step) = step {
-                Box::pin(self.send_step(*step)).await;
-            }
-            return receipt;
-        }
-        if let Some(receipt) = self.end_with(outcome, collected(actual), None)? {
-            return Ok(receipt);
-        }
-        Ok(self.release().await?.0)
+        let recorded = self.end_with(outcome, actual, None)?;
+        Ok(self.release(recorded).await?.0)
     }
 
     /// Settles the call with the provider's response, from which the cluster takes outcome, use and the provider's limits.
@@ -228,24 +185,12 @@ impl Guard {
     ) -> Result<ResponseReceipt, Error> {
         let (response, outcome, checked) = sendable(response, &self.0.owner.shared);
         let unread = ResponseReceipt::unread(&response, &outcome);
-        if let Right::Prepaid(call) = &mut self.0.right {
-            let used = Used::new(call.key(), collected(actual));
-            let (step, receipt) = prepaid::end(call, outcome, used, Some(Box::new(response)));
-            let read = match step {
-                Some(step) => Box::pin(self.send_error(*step, unread)).await,
-                None => unread,
-            };
-            return checked
-                .and(receipt)
-                .map(|receipt| ResponseReceipt { receipt, ..read });
-        }
-        let recorded = self.end_with(outcome, collected(actual), Some(response))?;
+        let recorded = self.end_with(outcome, actual, Some(Box::new(response)))?;
         checked?;
-        if let Some(receipt) = recorded {
-            return Ok(unread.read(receipt, None));
-        }
-        let (receipt, answer) = self.release().await?;
-        Ok(unread.read(receipt, answer.as_ref()))
+        let (receipt, answer) = self.release(recorded).await?;
+        let read = unread.read(receipt, answer.as_ref());
+        self.heed(&unread, &read);
+        Ok(read)
     }
 
     /// Like [`Guard::settle_response`], but leaves the release to the background task. Works on any thread, also outside a
@@ -258,24 +203,19 @@ impl Guard {
     pub(crate) fn settle_response_later_with(
         mut self,
         response: Response,
-        actual: impl FnOnce(&mut v1::ProviderResponse, &Guard) -> BTreeMap<String, u64>,
+        actual: impl FnOnce(&v1::ProviderResponse, &Guard) -> BTreeMap<String, u64>,
     ) {
-        let (mut response, outcome, checked) = sendable(response, &self.0.owner.shared);
+        let (response, outcome, checked) = sendable(response, &self.0.owner.shared);
         if let Err(error) = checked {
             tracing::warn!(target_name = %self.0.target, "a call is settled without its service tier: {error}");
         }
-        if let Right::Prepaid(call) = &mut self.0.right {
-            let response = Some(Box::new(response));
-            if let (Some(step), _) = prepaid::end(call, outcome, Used::default(), response) {
-                self.0
-                    .owner
-                    .release_later(self.0.target.clone(), *step, false);
-            }
-            return;
-        }
-        let actual = actual(&mut response, &self);
+        let actual = (!self.is_prepaid()).then(|| actual(&response, &self));
         // Only a caller's own amounts and dimensions can be invalid.
-        let _valid = self.end_with(outcome, actual, Some(response));
+        let _valid = self.end_with(
+            outcome,
+            actual.unwrap_or_default(),
+            Some(Box::new(response)),
+        );
     }
 
     /// Like [`Guard::not_sent`], but leaves the refund to the background task, and so works in a destructor. A prepaid call
@@ -283,7 +223,7 @@ impl Guard {
     #[doc(hidden)]
     pub fn not_sent_later(mut self) {
         if !self.is_prepaid() {
-            let _valid = self.end_with(Outcome::NotSent, BTreeMap::new(), None);
+            let _valid = self.end_single(Outcome::NotSent, BTreeMap::new(), None);
         }
     }
 
@@ -304,118 +244,119 @@ impl Guard {
     /// Like [`Guard::connection_failed`], with the receipt. For bindings, and no part of the stable interface.
     #[doc(hidden)]
     pub async fn connection_failed_with_receipt(mut self) -> Result<Receipt, Error> {
-        // A cluster before feature level 5 has no upstreams, and must not refuse the refund over this.
-        self.0.connection_failed = self.0.upstream.is_some() || self.0.owner.shared.bills_calls();
-        self.settle_once(Outcome::NotSent, [("", 0); 0]).await
+        let recorded = self.end_with(Outcome::NotSent, [("", 0); 0], None)?;
+        if let Some(release) = &mut self.0.release {
+            // A cluster before feature level 5 has no upstreams, and must not refuse the refund over this.
+            release.connection_failed =
+                self.0.upstream.is_some() || self.0.owner.shared.bills_calls();
+        }
+        Ok(self.release(recorded).await?.0)
     }
 
-    /// Notes how the call ended, without what is invalid, so that dropping the guard releases it so. An ungated call has no
-    /// release, and gets its receipt at once.
-    pub(super) fn end_with(
+    /// Notes how the call ended, without what is invalid, and leaves the guard the release to send, if there is one. Returns the
+    /// receipt that stands unless that is answered.
+    fn end_with<N: Into<String>>(
         &mut self,
         outcome: Outcome,
-        actual: BTreeMap<String, u64>,
-        response: Option<v1::ProviderResponse>,
-    ) -> Result<Option<Receipt>, Error> {
-        let mut end = End {
-            outcome,
-            actual: BTreeMap::new(),
-            response: response.map(Box::new),
+        actual: impl IntoIterator<Item = (N, u64)>,
+        response: Option<Box<v1::ProviderResponse>>,
+    ) -> Result<Receipt, Error> {
+        let Right::Prepaid(call) = &mut self.0.right else {
+            return self.end_single(outcome, collected(actual), response);
         };
-        let mut checked = end.outcome.check();
-        match check_amounts("actual", &actual) {
-            Ok(_) => end.actual = actual,
-            Err(error) => checked = Err(error),
-        }
-        match &self.0.right {
-            Right::Ungated { call, .. } => {
-                let settlement = end_ungated(&self.0.owner.shared, call, end);
-                // So that dropping the guard does not end the call again.
-                self.0.end = None;
-                return checked.map(|()| Some(Receipt::without_price(settlement)));
-            }
-            Right::Granted { grant } if end.outcome == Outcome::NotSent => {
-                grant.count_last_check(&self.0.owner.shared);
-            }
-            Right::Granted { .. } | Right::Resumed { .. } | Right::Prepaid(_) => {}
-        }
-        self.0.confirmation = None;
-        self.0.heartbeats = None;
-        self.0.end = Some(end);
-        checked.map(|()| None)
+        let actual = actual.into_iter().map(|(name, units)| (name.into(), units));
+        let used = Used::new::<String>(call.key(), actual);
+        let (step, receipt) = prepaid::end(call, outcome, used, response);
+        self.0.release = step;
+        receipt
     }
 
-    /// Releases the grant now. There is no answer if that is left to the background task, which gets it when the guard is dropped.
-    async fn release(&mut self) -> Result<(Receipt, Option<v1::ReleaseResponse>), Error> {
-        let pending = (Receipt::without_price(Settlement::Pending), None);
-        let shared = self.0.owner.shared.clone();
-        let shard = shared.shard_of(&self.0.target);
-        if shared.shard_table.is_out(shard) {
-            return Ok(pending);
+    /// Like [`Guard::end_with`], for a call that is not prepaid.
+    fn end_single(
+        &mut self,
+        mut outcome: Outcome,
+        mut actual: BTreeMap<String, u64>,
+        response: Option<Box<v1::ProviderResponse>>,
+    ) -> Result<Receipt, Error> {
+        let mut checked = outcome.check();
+        if let Err(error) = check_amounts("actual", &actual) {
+            (actual, checked) = (BTreeMap::new(), Err(error));
         }
-        let by_name = || Destination::Target(self.0.target.clone());
-        let destination = shard.map_or_else(by_name, Destination::Shard);
-        let until = Instant::now() + shared.answer_within(shard);
-        while let Some(request) = self.release_request() {
-            self.0.released = true;
-            let timeout = shared.options.try_timeout;
-            let delivery = shared.deliver_on(&destination, &request, timeout, until, false);
-            let failure = match delivery.await {
+        (self.0.is_open, self.0.confirmation, self.0.heartbeats) = (false, None, None);
+        let (shared, mut release) = (&self.0.owner.shared, release_of(outcome, actual, response));
+        if let Right::Ungated { call, .. } = &self.0.right {
+            let settlement = end_ungated(shared, call, release);
+            return checked.map(|()| Receipt::without_price(settlement));
+        }
+        if let Right::Granted { grant } = &self.0.right {
+            if release.outcome() == CallOutcome::NotSent {
+                grant.count_last_check(shared);
+            }
+            release.sent_late_us = given_us(lock(&grant.lateness).late_by());
+        }
+        release.target = self.0.target.as_str().to_owned();
+        release.grant = self.grant().map(v1::Grant::from);
+        self.0.release = Some(Box::new(release));
+        checked.map(|()| Receipt::without_price(Settlement::Pending))
+    }
+
+    /// Sends the guard's release now, if it has one. Without an answer that is left to the background task, and the receipt stays
+    /// as it was `recorded`. So does that of a prepaid call, since the answer is about its whole grant.
+    async fn release(
+        &mut self,
+        recorded: Receipt,
+    ) -> Result<(Receipt, Option<v1::ReleaseResponse>), Error> {
+        let Parts { owner, target, .. } = &*self.0;
+        if self.0.release.is_none() {
+            return Ok((recorded, None));
+        }
+        let (shared, shard) = (owner.shared.clone(), owner.shared.shard_of(target));
+        if shared.shard_table.is_out(shard) {
+            return Ok((recorded, None));
+        }
+        let destination =
+            shard.map_or_else(|| Destination::Target(target.clone()), Destination::Shard);
+        let (timeout, until) = (
+            shared.options.try_timeout,
+            Instant::now() + shared.answer_within(shard),
+        );
+        self.0.was_sent = true;
+        while let Some(request) = self.0.release.as_deref_mut() {
+            let (is_step, has_response) = (request.prepaid.is_some(), request.response.is_some());
+            let sent = shared.deliver_on(&destination, &*request, timeout, until, false);
+            let failure = match sent.await {
                 Ok(answer) => {
-                    self.0.end = None;
-                    let ignored = shared.ignored_names.note(&request, &answer);
-                    return Ok((Receipt::of(&answer, &ignored), Some(answer)));
+                    let ignored = shared.ignored_names.note(request, &answer);
+                    let receipt = (!is_step).then(|| Receipt::of(&answer, &ignored));
+                    self.0.release = None;
+                    return Ok((receipt.unwrap_or(recorded), Some(answer)));
                 }
-                Err(failure) if !failure.is_fault() => break,
+                Err(failure) if is_step || !failure.is_fault() => break,
                 Err(failure) => failure,
             };
-            // A node from before responses insists on an outcome.
-            let end = self.0.end.as_mut().filter(|_| failure.is_invalid());
-            if !end.is_some_and(|it| it.read_locally(self.0.charged.get())) {
-                self.0.end = None;
+            if !shared.amend(request, &failure, self.0.charged.get()) {
+                self.0.release = None;
+            }
+            // A caller hears of a mistake in its own values, and the background task then ends the grant.
+            if self.0.release.is_none() || !has_response {
                 return Err(failure.into_error());
             }
         }
-        Ok(pending)
-    }
-
-    fn release_request(&self) -> Option<ReleaseRequest> {
-        let end = self.0.end.as_ref()?;
-        let (id, sent_late) = match &self.0.right {
-            Right::Granted { grant } => (grant.id, Some(lock(&grant.lateness).late_by())),
-            Right::Resumed { id } => (*id, None),
-            Right::Ungated { .. } | Right::Prepaid(_) => return None,
-        };
-        Some(ReleaseRequest {
-            target: self.0.target.as_str().to_owned(),
-            grant: Some(id),
-            sent_late_us: sent_late.map_or(0, given_us),
-            connection_failed: self.0.connection_failed,
-            ..release_of(
-                end.outcome.clone(),
-                end.actual.clone(),
-                end.response.clone(),
-            )
-        })
+        Ok((recorded, None))
     }
 }
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        if let Right::Ungated { call, .. } = &self.0.right
-            && let Some(end) = self.0.end.take()
-        {
-            end_ungated(&self.0.owner.shared, call, end);
+        // The call counts as sent, so its estimate stays. A prepaid one ends by itself.
+        if self.0.is_open && !self.is_prepaid() {
+            let _valid = self.end_single(Outcome::Failed, BTreeMap::new(), None);
         }
-        let Some(request) = self.release_request() else {
-            return;
-        };
-        let leaves_outcome = request.outcome() == CallOutcome::Unspecified;
-        let end = self.0.end.as_mut().filter(|_| leaves_outcome);
-        let has_plain = end.is_some_and(|it| it.read_locally(self.0.charged.get()));
-        let plain = has_plain.then(|| self.release_request()).flatten();
-        let (target, plain) = (self.0.target.clone(), plain.map(Box::new));
-        let kind = BackgroundJobKind::Release { request, plain };
-        self.0.owner.queue_job(target, kind, self.0.released);
+        if let Some(request) = self.0.release.take() {
+            let kind = BackgroundJobKind::Release(*request, std::mem::take(&mut self.0.charged));
+            self.0
+                .owner
+                .queue_job(self.0.target.clone(), kind, self.0.was_sent);
+        }
     }
 }
