@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from decimal import Decimal
 from typing import Any
+from unittest.mock import Mock
 
 import openai
 import pytest
@@ -284,7 +285,7 @@ def test_a_cancelled_call_is_billed_like_one_that_has_timed_out(weir: Cluster, c
     assert all(bills[0])
 
 
-async def test_a_cancelled_request_is_billed_for_the_time_that_it_ran(
+async def test_a_cancelled_request_is_released_with_a_response_and_billed_for_its_time(
     weir: Cluster, client: Client, provider: Provider
 ) -> None:
     target = weir.target_with(POLICY % "" + 'prices.model."*" = { input_tokens = "1", output_tokens = "10" }\n')
@@ -292,11 +293,13 @@ async def test_a_cancelled_request_is_billed_for_the_time_that_it_ran(
     provider.script = [Reply(before=provider.silence)]
     async with http.async_granted_client(verify=False) as sender:
         with client.admit(target, cost=cost, cost_max={"output_tokens": 4000}, labels=labels) as grant:
+            guard = grant._guard = Mock(wraps=grant._guard, released=False, upstream=None)
             request = asyncio.create_task(sender.post(provider.url, json=CHAT))
             await asyncio.to_thread(eventually, lambda: provider.requests, "the call is under way")
             await asyncio.sleep(1)
             request.cancel()
             await asyncio.wait([request])
+    guard.release_response.assert_called_once()
     # Its input, and 50 tokens of output for the second.
     assert (grant.price() or 0) >= Decimal("0.0006")
 

@@ -320,7 +320,7 @@ class BaseGrant:
 
     def _give_up(self, *, has_timed_out: bool) -> None:
         """Releases a call without an answer. Its upstream is not to blame if its caller has left."""
-        # Without a response, the node would not bill the time that the call ran, nor count a timeout.
+        # The response tells the node that nobody has seen the call's end, and lets the circuit breaker count a timeout.
         response = _native.Response(0, [], 0.0)
         if not has_timed_out:
             response.leave()
