@@ -26,7 +26,7 @@ mod upstreams;
 
 use self::followed::Models;
 pub(crate) use self::scoped::LocalSlots;
-use self::scoped::{Occupied, spelt};
+use self::scoped::{Occupied, Prices, spelt};
 use self::upstreams::Sizes;
 pub(crate) use self::upstreams::{Candidate, at_upstream};
 use crate::limits::{LOCAL_TARGETS_MAX, POLICY_REFRESH, POLICY_TRY_MIN};
@@ -36,6 +36,7 @@ use tokio::time::Instant;
 use weir_admission::lean::IntoTree as _;
 use weir_admission::limits::PERIOD_MAX;
 use weir_admission::{DimensionName, TargetName, limits::UNITS_MAX};
+use weir_proto::convert::policy::read_unchecked;
 use weir_proto::v1::{AdmitRequest, CalendarUnit, Names, Policy, ScopedKind, ScopedLimit, Target};
 
 /// The local shares of all targets in use.
@@ -59,6 +60,7 @@ struct Shares {
     policy_version: Option<u64>,
     /// The target's policy, with those of its scoped limits that are enforced and are no credit.
     policy: Policy,
+    prices: Prices,
     limits: Vec<Bucket>,
     /// The provider accounts that have buckets.
     accounts: Vec<Models>,
@@ -117,7 +119,12 @@ struct Charge<'a> {
 }
 
 impl<'a> Charge<'a> {
-    fn of(call: &'a AdmitRequest, policy: &'a Policy, has_patterns: bool) -> Charge<'a> {
+    fn of(
+        call: &'a AdmitRequest,
+        policy: &'a Policy,
+        prices: &Prices,
+        has_patterns: bool,
+    ) -> Charge<'a> {
         let mut units = call.cost.clone();
         units.extend(call.cost_max.clone());
         if policy.provider.is_some() {
@@ -125,7 +132,7 @@ impl<'a> Charge<'a> {
             let requests = units.entry(DimensionName::REQUESTS.to_owned()).or_default();
             *requests = (*requests).max(1);
         }
-        if let Some(price) = scoped::micro_usd(&units, call, policy, has_patterns) {
+        if let Some(price) = scoped::micro_usd(&units, call, prices, has_patterns) {
             units.insert(DimensionName::MICRO_USD.to_owned(), price);
         }
         Charge {
@@ -273,6 +280,7 @@ impl LocalShares {
                 asked_at: now,
                 policy_version: None,
                 policy: Policy::default(),
+                prices: Prices::default(),
                 limits: Vec::new(),
                 accounts: Vec::new(),
                 sizes: Sizes::default(),
@@ -335,6 +343,8 @@ impl LocalShares {
                 false => read.weights.clone(),
             },
         };
+        shares.prices = read_unchecked(&policy);
+        policy.prices.clear();
         shares.policy = policy;
         shares.limits = limits;
         shares.policy_version = Some(read.version);
@@ -357,7 +367,7 @@ impl LocalShares {
         let Some(shares) = shares else {
             return Take::Never;
         };
-        let charge = Charge::of(call, &shares.policy, self.has_patterns);
+        let charge = Charge::of(call, &shares.policy, &shares.prices, self.has_patterns);
         let (mut wanted, mut lacks_slots) = (Vec::new(), false);
         for limit in &shares.policy.scoped_limits {
             let units = charge.counted(&limit.dimension, &limit.only);

@@ -3,9 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use weir_admission::{LabelName, LabelValue};
+use weir_admission::{LabelName, LabelValue, PriceEntry, UnitPrices};
 use weir_proto::spelling::{Spellings, composed};
-use weir_proto::v1::{AdmitRequest, LabelPrices, Names, Policy, ScopedLimit, UnitPrices, Upstream};
+use weir_proto::v1::{AdmitRequest, Names, Policy, ScopedLimit, Upstream};
+
+/// A policy as the rules read it, of which only the prices are used here.
+pub(super) type Prices = weir_admission::Policy;
 
 const PICO_PER_MICRO: u128 = 1_000_000;
 
@@ -75,66 +78,31 @@ pub(super) fn cap_of(limit: &ScopedLimit, call: &AdmitRequest, policy: &Policy) 
         .unwrap_or(&limit.cap)
 }
 
-/// An entry of prices, and how a value has found it.
-#[derive(Clone, Copy)]
-struct Found<'a> {
-    prices: &'a UnitPrices,
-    /// The entry's name, if an alias has led to it.
-    aliased: Option<&'a str>,
-    /// True if only `*` matches the value.
-    is_by_default: bool,
-}
-
-/// The entry for a value of the priced label, among the `prices` and `aliases` of a target or an upstream.
-fn find<'a>(
-    prices: &'a BTreeMap<String, LabelPrices>,
-    aliases: &'a BTreeMap<String, String>,
-    value: &str,
-    has_patterns: bool,
-) -> Option<Found<'a>> {
-    let entries = &prices.values().next()?.values;
-    let entry = |by: &str| {
-        let aliased = spelt(aliases, by).map(String::as_str);
-        Some(Found {
-            prices: spelt(entries, aliased.unwrap_or(by))?,
-            aliased,
-            is_by_default: by == LabelValue::OTHERS,
-        })
-    };
-    entry(value).or_else(|| {
-        if !has_patterns {
-            return entry(LabelValue::OTHERS);
-        }
-        let names = entries.keys().chain(aliases.keys());
-        let matching = names.filter(|it| matches(it, value));
-        // The name without a date comes before the longest pattern.
-        let best: &String = matching.max_by_key(|it| (!it.ends_with('*'), it.len()))?;
-        entry(best)
-    })
-}
-
-/// The call's entry among the prices of its upstream, or else among the target's. It is the one that the cluster finds with
-/// [`weir_admission::Policy::price_entry_at`].
+/// The call's prices, as the cluster finds them in the policy. Unless it `has_patterns`, only an equal name and `*` match.
 pub(super) fn prices_of<'a>(
     call: &AdmitRequest,
-    policy: &'a Policy,
+    policy: &'a Prices,
     has_patterns: bool,
 ) -> Option<&'a UnitPrices> {
-    let upstream = upstream_of(call, policy);
-    let priced = upstream.and_then(|it| it.prices.keys().next());
-    let value = label(call, priced.or(policy.prices.keys().next())?);
-    let at_upstream = |value: &str| {
-        upstream.and_then(|it| find(&it.prices, &it.price_aliases, value, has_patterns))
-    };
-    let own = at_upstream(value);
-    if let Some(own) = own.filter(|it| !it.is_by_default) {
-        return Some(own.prices);
-    }
-    let of_target = find(&policy.prices, &policy.price_aliases, value, has_patterns);
-    // An alias of the target leads to the upstream's entry. But if both have a `*`, the upstream's comes first.
-    let followed = of_target.filter(|it| !it.is_by_default || own.is_none());
-    let aliased = followed.and_then(|it| at_upstream(it.aliased?));
-    aliased.or(own).or(of_target).map(|it| it.prices)
+    let value = label(call, policy.priced_label()?.as_str());
+    let entry = |value| policy.price_entry_at(priced_upstream(call, policy), value);
+    let spellings = Spellings::of(value);
+    let spellings = spellings.iter().flat_map(Spellings::iter).chain([value]);
+    let entries = spellings.filter_map(|value| {
+        let is_equal = |it: &PriceEntry<'_>| it.matched.as_str() == value;
+        entry(Some(value)).filter(|it| has_patterns || is_equal(it))
+    });
+    // The name without a date comes before the longest pattern.
+    let rank = |name: &str| (!name.ends_with('*'), name.chars().count());
+    let best = entries.max_by_key(|it| rank(it.matched.as_str()));
+    best.or_else(|| entry(None)).map(|it| it.plain)
+}
+
+fn priced_upstream<'a>(
+    call: &AdmitRequest,
+    policy: &'a Prices,
+) -> Option<&'a weir_admission::Upstream> {
+    policy.upstream(&LabelValue::new(label(call, LabelName::PROVIDER)).ok()?)
 }
 
 /// The price of `units` in millionths of a dollar, rounded up; `None` without prices. A value without a price counts as the
@@ -142,18 +110,18 @@ pub(super) fn prices_of<'a>(
 pub(super) fn micro_usd(
     units: &BTreeMap<String, u64>,
     call: &AdmitRequest,
-    policy: &Policy,
+    policy: &Prices,
     has_patterns: bool,
 ) -> Option<u64> {
-    let of_upstream = upstream_of(call, policy).and_then(|it| it.prices.values().next());
+    let of_upstream = priced_upstream(call, policy).and_then(|it| it.prices.values().next());
     let tables = of_upstream.into_iter().chain(policy.prices.values());
     let price_by = |prices: &UnitPrices| {
-        let parts = prices.pico_usd.iter().map(|(dimension, price)| {
-            u128::from(*price) * u128::from(spelt(units, dimension).copied().unwrap_or(0))
+        let parts = prices.iter().map(|(dimension, price)| {
+            u128::from(*price) * u128::from(spelt(units, dimension.as_str()).copied().unwrap_or(0))
         });
         parts.fold(0, u128::saturating_add)
     };
-    let all = tables.flat_map(|prices| prices.values.values());
+    let all = tables.flat_map(BTreeMap::values);
     let pico = match prices_of(call, policy, has_patterns) {
         Some(own) => price_by(own),
         None => all.map(price_by).max()?,

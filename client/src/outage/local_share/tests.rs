@@ -496,7 +496,8 @@ fn an_alias_of_the_target_leads_to_an_upstreams_own_price() {
     ] {
         let mut call = request("acme", model);
         call.labels.insert("provider".into(), provider.into());
-        let price = Charge::of(&call, &policy, true).counted("micro_usd", &BTreeMap::new());
+        let price = Charge::of(&call, &policy, &read_unchecked(&policy), true)
+            .counted("micro_usd", &BTreeMap::new());
         assert_eq!(price, micro_usd, "{model} at {provider}");
     }
 }
@@ -527,7 +528,7 @@ fn names_match_by_dates_and_patterns_only_if_the_cluster_matches_them_so() {
             labels: BTreeMap::from([("model".to_owned(), model.to_owned())]),
             ..AdmitRequest::default()
         };
-        let charge = Charge::of(&call, &policy, has_patterns);
+        let charge = Charge::of(&call, &policy, &read_unchecked(&policy), has_patterns);
         let price = charge.counted("micro_usd", &BTreeMap::new());
         assert_eq!(price, dollars * 1_000_000, "{model}");
         assert_eq!(charge.counted("requests", &only), counted, "{model}");

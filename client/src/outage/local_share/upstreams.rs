@@ -75,7 +75,7 @@ impl LocalShares {
             }
         };
         let is_priced = |it: &Candidate| {
-            shares.is_some_and(|known| prices_of(&it.call, &known.policy, HAS_PATTERNS).is_some())
+            shares.is_some_and(|known| prices_of(&it.call, &known.prices, HAS_PATTERNS).is_some())
         };
         // If none is, the target has no prices, or the call may be one that generates nothing.
         if all.iter().any(is_priced) {
