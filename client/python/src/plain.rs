@@ -12,16 +12,10 @@ use weir_client::Call;
 
 type Value<'py> = Bound<'py, PyAny>;
 
-/// The arguments of a `Call` beside its target and id.
-#[derive(Default)]
-struct Fields<'py> {
-    tenant: Option<Value<'py>>,
-    priority: Option<Value<'py>>,
-    cost: Option<Value<'py>>,
-    cost_max: Option<Value<'py>>,
-    labels: Option<Value<'py>>,
-    deadline: Option<Value<'py>>,
-}
+/// The arguments of a `Call` beside its target and id that are read here.
+const FIELDS: [&str; 6] = [
+    "tenant", "priority", "cost", "cost_max", "labels", "deadline",
+];
 
 /// True for a `Call` that was given no id.
 pub(crate) fn has_drawn_id(call: &Value<'_>) -> bool {
@@ -32,7 +26,10 @@ pub(crate) fn has_drawn_id(call: &Value<'_>) -> bool {
 /// The call without an id of its own that the arguments of `admit` describe: a target with fields, or a `Call`.
 pub(crate) fn call(given: &Value<'_>, fields: Option<&Bound<'_, PyDict>>) -> Option<Call> {
     if let Some(target) = text(given) {
-        return Fields::of_arguments(fields?)?.call(target);
+        let is_known =
+            |(name, _): (Value<'_>, _)| text(&name).is_some_and(|it| FIELDS.contains(&it));
+        let fields = fields.filter(|it| it.iter().all(is_known))?;
+        return call_of(target, given.py(), |name| fields.get_item(name).ok()?);
     }
     if fields.is_some_and(|it| !it.is_empty()) || !has_drawn_id(given) {
         return None;
@@ -52,15 +49,7 @@ pub(crate) fn call(given: &Value<'_>, fields: Option<&Bound<'_, PyDict>>) -> Opt
     {
         return None;
     }
-    let fields = Fields {
-        tenant: field(intern!(py, "tenant")),
-        priority: field(intern!(py, "priority")),
-        cost: field(intern!(py, "cost")),
-        cost_max: field(intern!(py, "cost_max")),
-        labels: field(intern!(py, "labels")),
-        deadline: field(intern!(py, "deadline")),
-    };
-    let call = fields.call(text(&field(intern!(py, "target"))?)?)?;
+    let call = call_of(text(&field(intern!(py, "target"))?)?, py, field)?;
     Some(call.drawn_id(text(&field(intern!(py, "id"))?)?))
 }
 
@@ -77,50 +66,33 @@ pub(crate) fn used(
     items.collect()
 }
 
-impl<'py> Fields<'py> {
-    fn of_arguments(arguments: &Bound<'py, PyDict>) -> Option<Fields<'py>> {
-        let mut fields = Fields::default();
-        for (name, value) in arguments {
-            let field = match text(&name)? {
-                "tenant" => &mut fields.tenant,
-                "priority" => &mut fields.priority,
-                "cost" => &mut fields.cost,
-                "cost_max" => &mut fields.cost_max,
-                "labels" => &mut fields.labels,
-                "deadline" => &mut fields.deadline,
-                _ => return None,
-            };
-            *field = Some(value);
-        }
-        Some(fields)
+/// The call with the [`FIELDS`] that `field` finds by their names.
+fn call_of<'py>(
+    target: &str,
+    py: Python<'py>,
+    field: impl Fn(&'py Bound<'py, PyString>) -> Option<Value<'py>>,
+) -> Option<Call> {
+    let given = |name| field(name).filter(|it| !it.is_none());
+    let (tenant, priority) = (field(intern!(py, "tenant")), given(intern!(py, "priority")));
+    let tenant = tenant.as_ref().map_or(Some("default"), text)?;
+    let mut call = Call::new(target, tenant, priority.as_ref().map_or(Some(""), text)?);
+    for (name, value) in dict(&field(intern!(py, "cost"))?)? {
+        call = call.cost(text(&name)?, units(&value)?);
     }
-
-    fn call(&self, target: &str) -> Option<Call> {
-        let tenant = self.tenant.as_ref().map_or(Some("default"), text)?;
-        let priority = given(self.priority.as_ref()).map_or(Some(""), text)?;
-        let mut call = Call::new(target, tenant, priority);
-        for (name, value) in dict(self.cost.as_ref()?)? {
-            call = call.cost(text(&name)?, units(&value)?);
+    if let Some(bounds) = given(intern!(py, "cost_max")) {
+        for (name, value) in dict(&bounds)? {
+            call = call.cost_max(text(&name)?, units(&value)?);
         }
-        if let Some(bounds) = given(self.cost_max.as_ref()) {
-            for (name, value) in dict(bounds)? {
-                call = call.cost_max(text(&name)?, units(&value)?);
-            }
-        }
-        if let Some(labels) = given(self.labels.as_ref()) {
-            for (name, value) in dict(labels)? {
-                call = call.label(text(&name)?, text(&value)?);
-            }
-        }
-        if let Some(deadline) = given(self.deadline.as_ref()) {
-            call = call.deadline(duration(deadline)?);
-        }
-        Some(call)
     }
-}
-
-fn given<'a, 'py>(field: Option<&'a Value<'py>>) -> Option<&'a Value<'py>> {
-    field.filter(|it| !it.is_none())
+    if let Some(labels) = given(intern!(py, "labels")) {
+        for (name, value) in dict(&labels)? {
+            call = call.label(text(&name)?, text(&value)?);
+        }
+    }
+    if let Some(deadline) = given(intern!(py, "deadline")) {
+        call = call.deadline(duration(&deadline)?);
+    }
+    Some(call)
 }
 
 fn dict<'a, 'py>(value: &'a Value<'py>) -> Option<&'a Bound<'py, PyDict>> {

@@ -43,6 +43,11 @@ pub(crate) fn estimate<'py>(
 pub(crate) struct Response(Mutex<Option<provider::Response>>);
 
 impl Response {
+    fn change(&self, by: impl FnOnce(provider::Response) -> provider::Response) {
+        let mut slot = lock(&self.0);
+        *slot = slot.take().map(by);
+    }
+
     pub(crate) fn take(&self, has_ended: bool) -> PyResult<provider::Response> {
         let mut response = lock(&self.0)
             .take()
@@ -75,28 +80,22 @@ impl Response {
 
     /// Adds what the caller knows beyond the response.
     fn describe(&self, service_tier: Option<String>, background: bool) {
-        let mut slot = lock(&self.0);
-        *slot = slot.take().map(|response| {
-            let response =
-                (service_tier.into_iter()).fold(response, provider::Response::service_tier);
-            if background {
-                response.in_background()
-            } else {
-                response
-            }
-        });
+        if let Some(tier) = service_tier {
+            self.change(|it| it.service_tier(tier));
+        }
+        if background {
+            self.change(provider::Response::in_background);
+        }
     }
 
     /// Notes that the call counts as failed although it was served.
     fn fail(&self) {
-        let mut slot = lock(&self.0);
-        *slot = slot.take().map(provider::Response::failed);
+        self.change(provider::Response::failed);
     }
 
     /// Notes that the caller has given the call up.
     fn leave(&self) {
-        let mut slot = lock(&self.0);
-        *slot = slot.take().map(provider::Response::left);
+        self.change(provider::Response::left);
     }
 
     /// Another thread may have closed the stream and released its call meanwhile.
