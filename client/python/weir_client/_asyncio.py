@@ -156,7 +156,7 @@ class Client(BaseClient):
         Args:
             target: The name of a target.
             tenant: As in a `Call`. It need not have called before.
-            id: The idempotency key, such as the id of a payment. It is unique in the target.
+            id: The idempotency key, such as the id of a payment. It is unique for the tenant.
             add: By the name of a fixed window, what its cap rises by until it ends. `"-$20"` lowers it.
             charge: Booked in the ledger, and in every fixed budget that counts a call with these labels.
             refund: The reverse of `charge`, and not together with it.

@@ -103,7 +103,7 @@ pub struct Adjustment(wire::AdjustTenantRequest);
 
 impl Adjustment {
     /// Changes nothing yet. The tenant need not have called before. The `id` is the idempotency key, such as the id of a
-    /// payment: 1-128 bytes, and unique in the target.
+    /// payment: 1-128 bytes, and unique for the tenant.
     pub fn new(
         target: impl Into<String>,
         tenant: impl Into<String>,

@@ -14,7 +14,7 @@ pub(in crate::ctl) struct AdjustArgs {
     target: String,
     /// The tenant. It need not have called yet.
     tenant: String,
-    /// An id that is unique in the target, such as the payment's id. Repeating the command within 35 days changes nothing.
+    /// An id that is unique for the tenant, such as the payment's id. Repeating the command within 35 days changes nothing.
     #[arg(long)]
     id: String,
     /// Add to credit, or to another fixed window's cap until it resets: credit=20usd or 'credit=$20', and 'credit=-$20' to take it back. The ledger stays. May be repeated.
