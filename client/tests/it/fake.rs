@@ -231,7 +231,8 @@ impl Fake {
             price_pico_usd: None,
             fail_over: None,
             verdict: (Verdict::Unspecified, 0),
-            needs_outcome: false, refuses_results: false,
+            needs_outcome: false,
+            refuses_results: false,
             feature_level: 0,
             empty: Vec::new(),
             estimated: Default::default(),
@@ -595,7 +596,8 @@ impl AdmissionService for Node {
         if self.world().needs_outcome && request.get_ref().outcome() == CallOutcome::Unspecified {
             return Err(WireError::new(Reason::Malformed, "outcome must be set").to_status());
         }
-        let has_result = !request.get_ref().actual.is_empty() || request.get_ref().response.is_some();
+        let has_result =
+            !request.get_ref().actual.is_empty() || request.get_ref().response.is_some();
         if self.world().refuses_results && has_result {
             return Err(WireError::new(Reason::Malformed, "actual is wrong").to_status());
         }

@@ -172,6 +172,22 @@ async fn calls_that_were_rejected_are_rejected_until_one_is_admitted() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_grant_that_repeats_a_lost_one_does_not_reopen_a_spent_limit() {
+    let fake = Fake::start();
+    let client = fake.client();
+    let spent = queue_full(wire::QueueFullCause::QueueMax, each_tenant());
+    fake.acts([Act::Silent(Box::new(admit())), spent]);
+    let last = call("acme");
+    let (granted, _) = tokio::join!(client.admit_wait(&last), async {
+        sleep(SECOND / 100).await;
+        rejection(&client, call("acme")).await
+    });
+    assert!(!granted.unwrap().is_ungated());
+    begin_outage(&fake, &client).await;
+    assert_eq!(rejection(&client, call("acme")).await.limit, "budget");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_full_queue_tells_its_cause() {
     let rows = [
         (wire::QueueFullCause::Unspecified, None),

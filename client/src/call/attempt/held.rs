@@ -38,7 +38,8 @@ impl AttemptDriver {
                 spent.answered(call)
             }
             (Some(shown), _) => spent.learn(call, &shown, Instant::now()),
-            (None, Decision::Admitted(it)) => {
+            // A grant that may only repeat or replace an earlier one shows nothing about the room for other calls.
+            (None, Decision::Admitted(it)) if !self.state.is_in_doubt() => {
                 let charged =
                     |name: &str| it.charged.get().get(name).is_some_and(|units| *units > 0);
                 spent.admitted(call, asked_at, charged);
@@ -47,7 +48,7 @@ impl AttemptDriver {
                     spent.admitted(Subject { terms, id }, asked_at, charged);
                 }
             }
-            (None, Decision::Deferred(_) | Decision::Rejected(_)) => spent.answered(call),
+            (None, _) => spent.answered(call),
         }
         shared
             .knows_spent

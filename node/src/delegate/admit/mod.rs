@@ -314,7 +314,10 @@ impl<'a> Admitting<'a> {
         );
         let decision = response.decision.ok_or_else(|| internal("no decision"))?;
         let (outages, holder) = (&self.delegate.outages, self.caller.holder());
-        outages.learn(holder, &self.terms, &decision, now);
+        // A grant that replaces a late one shows nothing about the room for other calls.
+        if self.late_grants == 0 || !matches!(decision, Decision::Admitted(_)) {
+            outages.learn(holder, &self.terms, &decision, now);
+        }
         Ok(decision)
     }
 
