@@ -3,7 +3,10 @@
 //! Upstreams with equal `spill_after` share the calls to a model in proportion to their caps. All of them are measured in the
 //! same way, by the best measure that the most of them have.
 
-use crate::v1::{Policy, ProviderAccount, ProviderLimit, Target, Upstream, UpstreamWeight};
+use crate::spelling::composed;
+use crate::v1::{
+    AdmitRequest, Policy, ProviderAccount, ProviderLimit, Target, Upstream, UpstreamWeight,
+};
 use std::collections::BTreeSet;
 use weir_admission::lean::IntoTree as _;
 use weir_admission::{DimensionName, HomeCandidate, LabelValue};
@@ -39,6 +42,32 @@ pub fn of(target: &Target) -> Vec<UpstreamWeight> {
         rows.extend(own.map(|(own, _)| own));
     }
     rows
+}
+
+/// The row for a model at an upstream, among the `rows` of [`of`]. The model is empty for a call that names none.
+pub fn row_of<'a>(
+    rows: &'a [UpstreamWeight],
+    upstream: &str,
+    model: &str,
+) -> Option<&'a UpstreamWeight> {
+    let model = composed(model);
+    let rows = || rows.iter().filter(|it| it.upstream == upstream);
+    let own = rows().find(|it| composed(&it.model) == model);
+    own.or_else(|| {
+        rows().rfind(|it| it.model == LabelValue::OTHERS || matches(&composed(&it.model), &model))
+    })
+}
+
+impl UpstreamWeight {
+    /// Which of its two weights counts for a call.
+    pub fn for_call(&self, call: &AdmitRequest) -> u32 {
+        let has = |name: &&str| call.cost.contains_key(*name) || call.cost_max.contains_key(*name);
+        if TOKENS.iter().any(has) {
+            self.weight
+        } else {
+            self.weight_without_tokens
+        }
+    }
 }
 
 /// One row for each upstream, in the policy's order.

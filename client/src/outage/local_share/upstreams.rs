@@ -7,12 +7,11 @@ use super::scoped::{label, matches, prices_of, selects};
 use super::{LocalShares, Shares};
 use std::collections::BTreeSet;
 use weir_admission::lean::IntoTree as _;
-use weir_admission::{DimensionName, HomeCandidate, LabelName, LabelValue, TargetName, home_among};
+use weir_admission::{HomeCandidate, LabelName, TargetName, home_among};
 use weir_proto::spelling::composed;
 use weir_proto::v1::{AdmitRequest, Policy, Upstream, UpstreamUse, UpstreamWeight};
+use weir_proto::weights;
 
-/// The dimensions that tell which of its two weights an upstream has for a call.
-const TOKENS: &[&str] = &[DimensionName::TOKENS, DimensionName::INPUT_TOKENS];
 /// Every cluster that routes also matches names by patterns.
 const HAS_PATTERNS: bool = true;
 
@@ -91,8 +90,9 @@ impl LocalShares {
         let (homes, point) = (Vec::from_iter(homes), random());
         for (equals, home) in all.chunk_by_mut(is_equal).zip(homes) {
             let first = home.unwrap_or_else(|| {
-                let weight = |it: &Candidate| shares?.sizes.weight_of(&it.call);
-                let weights = equals.iter().map(|it| weight(it).unwrap_or(1.0));
+                let weight =
+                    |it: &Candidate| Some(shares?.sizes.row_for(&it.call)?.for_call(&it.call));
+                let weights = equals.iter().map(|it| weight(it).map_or(1.0, f64::from));
                 drawn(&Vec::from_iter(weights), point)
             });
             equals.rotate_left(first);
@@ -130,26 +130,8 @@ fn home_in(
 impl Sizes {
     /// The row for the call's model at its upstream.
     fn row_for(&self, call: &AdmitRequest) -> Option<&UpstreamWeight> {
-        let (upstream, model) = (
-            label(call, LabelName::PROVIDER),
-            label(call, LabelName::MODEL),
-        );
-        let rows = || self.weights.iter().filter(|it| it.upstream == upstream);
-        let own = rows().find(|it| composed(&it.model) == composed(model));
-        own.or_else(|| {
-            rows().rfind(|it| it.model == LabelValue::OTHERS || matches(&it.model, model))
-        })
-    }
-
-    fn weight_of(&self, call: &AdmitRequest) -> Option<f64> {
-        let row = self.row_for(call)?;
-        let has = |name: &&str| call.cost.contains_key(*name) || call.cost_max.contains_key(*name);
-        let has_tokens = TOKENS.iter().any(has);
-        Some(f64::from(if has_tokens {
-            row.weight
-        } else {
-            row.weight_without_tokens
-        }))
+        let upstream = label(call, LabelName::PROVIDER);
+        weights::row_of(&self.weights, upstream, label(call, LabelName::MODEL))
     }
 
     fn slots_for(&self, call: &AdmitRequest) -> Option<u64> {
@@ -222,7 +204,7 @@ mod tests {
             });
         }
         read.policy = Some(policy);
-        read.weights = weir_proto::weights::of(&read);
+        read.weights = weights::of(&read);
         read
     }
 

@@ -1,7 +1,7 @@
 //! Chooses the upstream of a routed call during an outage, by what this node's replica last knew.
 //!
-//! No queue tells where a call would finish first. So it is drawn among the upstreams with the least `spill_after`, in proportion to
-//! their caps. A node without a replica of the shard knows only the call's own lists, and draws evenly. A call with an affinity
+//! No queue tells where a call would finish first. So it is drawn among the upstreams with the least `spill_after`, by the
+//! [weights] that clients get too. A node without a replica of the shard knows only the call's own lists, and draws evenly. A call with an affinity
 //! goes to the home that the rules would give it.
 
 use crate::delegate::admit::Admitting;
@@ -13,15 +13,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tokio::time::Instant;
 use weir_admission::lean::Tree as _;
-use weir_admission::limits::PROVIDER_USUAL_PERIOD;
 use weir_admission::{
     Amounts, DimensionName, EnforcedBy, Health, HomeCandidate, LabelName, LabelValue, Labels,
-    LeftOut, Micros, Policy, PriorityName, ProviderAccount, ProviderLimit, Refusal, ScopedKind,
-    ScopedLimit, Stamp, State, TargetName, TenantName, Upstream, UpstreamUse, home_among,
+    LeftOut, Micros, Policy, PriorityName, ProviderAccount, Refusal, ScopedKind, ScopedLimit,
+    ShardId, Stamp, State, TargetName, TenantName, Upstream, UpstreamUse, home_among,
 };
 use weir_proto::error::WireError;
 use weir_proto::spelling::composed;
-use weir_proto::v1;
+use weir_proto::{convert, v1, weights};
 
 /// An upstream that can serve a call.
 #[derive(Clone, Debug, Default)]
@@ -32,8 +31,8 @@ pub(super) struct Candidate {
     /// The policy's `affinity_wait` is 0.
     ignores_affinity: bool,
     reluctance: Reluctance,
-    /// How many calls like this one its caps allow in a minute; `None` if none is known.
-    calls: Option<u64>,
+    /// Its part of the calls, in millionths; 0 if that is unknown.
+    weight: u32,
     /// See [`HomeCandidate::tokens_cap`].
     tokens_cap: Option<u64>,
     slots: Option<u64>,
@@ -75,11 +74,7 @@ pub(super) fn draw(candidates: &[Candidate], affinity: u64, seed: u64) -> Option
         return peers.get(at).copied();
     }
     let best = Vec::from_iter(candidates.iter().filter(|it| is_best(it)));
-    let has_slots = best.iter().all(|it| it.slots.is_some());
-    let size = |it: &Candidate| if has_slots { it.slots } else { it.calls };
-    let known = Vec::from_iter(best.iter().filter_map(|it| size(it)).map(u128::from));
-    let mean = (known.iter().sum::<u128>()).checked_div(known.len() as u128);
-    let weight = |it: &Candidate| size(it).map(u128::from).or(mean).unwrap_or(1).max(1);
+    let weight = |it: &Candidate| u128::from(it.weight.max(1));
     let total: u128 = best.iter().map(|it| weight(it)).sum();
     // The golden ratio spreads any seeds evenly.
     let fraction = u128::from(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> u32::BITS);
@@ -98,6 +93,7 @@ struct View {
     at: Instant,
     accounts: Vec<ProviderAccount>,
     upstreams: Vec<UpstreamUse>,
+    weights: Vec<v1::UpstreamWeight>,
 }
 
 impl LastKnown {
@@ -108,9 +104,10 @@ impl LastKnown {
             return Some(view.clone());
         }
         views.retain(|_, view| is_fresh(view));
-        let whole = state.borrowed_view(target, now)?;
+        let whole = state.view(target, now)?;
         let view = Arc::new(View {
             at: Instant::now(),
+            weights: weights::of(&convert::target::write(&whole, ShardId(0))),
             accounts: whole.provider_accounts,
             upstreams: whole.upstreams,
         });
@@ -253,6 +250,11 @@ impl RoutedCall<'_> {
                 && model.map_or(it.models.is_empty(), |model| it.models.contains(model))
         });
         let whole = view.upstreams.iter().find(|it| it.name == *name);
+        let row = weights::row_of(
+            &view.weights,
+            name.as_str(),
+            model.map_or("", LabelValue::as_str),
+        );
         Candidate {
             name: name.to_string(),
             is_held: false,
@@ -264,53 +266,10 @@ impl RoutedCall<'_> {
                     .is_some_and(|it| it.health == Health::Down || it.hold.is_some()),
                 spill_after: upstream.spill_after,
             },
-            calls: self.calls_per_minute(upstream, account),
-            tokens_cap: self.named_tokens_cap(upstream, account),
+            weight: row.map_or(0, |it| it.for_call(self.terms)),
+            tokens_cap: row.and_then(|it| it.tokens_cap),
             slots: whole.and_then(|it| it.slots),
         }
-    }
-
-    /// By the tightest cap of the upstream's account, or by those in the policy if it has had no call for this model.
-    fn calls_per_minute(
-        &self,
-        upstream: &Upstream,
-        account: Option<&ProviderAccount>,
-    ) -> Option<u64> {
-        let calls = |dimension: &DimensionName, cap: u64, per: Micros| {
-            let units = u128::from(cap) * u128::from(PROVIDER_USUAL_PERIOD);
-            let calls = units.checked_div(u128::from(per) * u128::from(self.cost(dimension)))?;
-            Some(u64::try_from(calls).unwrap_or(u64::MAX))
-        };
-        if let Some(account) = account {
-            let limits = account.limits.iter();
-            return (limits.filter_map(|it| calls(&it.dimension, it.cap, it.per))).min();
-        }
-        let known = self.declared(upstream);
-        (known
-            .iter()
-            .filter_map(|it| calls(&it.dimension, it.start_cap.or(it.cap)?, it.per)))
-        .min()
-    }
-
-    /// The provider's limits that the policy names for the call at this upstream.
-    fn declared<'a>(&'a self, upstream: &'a Upstream) -> Vec<&'a ProviderLimit> {
-        let known = (upstream.provider_limits.iter()).chain(&self.policy.provider_limits);
-        Vec::from_iter(known.filter(|limit| {
-            (limit.models()).is_none_or(|all| self.model().is_some_and(|it| all.contains(it)))
-        }))
-    }
-
-    /// See [`HomeCandidate::tokens_cap`].
-    fn named_tokens_cap(
-        &self,
-        upstream: &Upstream,
-        account: Option<&ProviderAccount>,
-    ) -> Option<u64> {
-        let declared = self.declared(upstream).into_iter();
-        let declared = declared.map(|it| (it.dimension.as_str(), it.cap, it.per));
-        let followed = account.into_iter().flat_map(|it| &it.limits);
-        let reported = followed.map(|it| (it.dimension.as_str(), it.reported, it.per));
-        HomeCandidate::tokens_cap_of(declared.chain(reported))
     }
 
     /// The units that the call uses at least. A provider counts a request, and input and output as tokens, also if the
@@ -363,10 +322,9 @@ impl RoutedCall<'_> {
 mod tests {
     use super::*;
 
-    fn sized(calls: Option<u64>, slots: Option<u64>) -> Candidate {
+    fn weighted(weight: u32) -> Candidate {
         Candidate {
-            calls,
-            slots,
+            weight,
             ..Candidate::default()
         }
     }
@@ -381,15 +339,10 @@ mod tests {
     }
 
     #[test]
-    fn calls_are_divided_by_caps_or_by_slots_and_an_unknown_cap_counts_as_the_mean() {
-        let by_caps = [Some(100), Some(300), None, Some(200)].map(|it| sized(it, None));
-        assert_eq!(percents(&by_caps[..2]), [25, 75]);
-        assert_eq!(percents(&by_caps[2..]), [50, 50]);
-        let by_slots = [sized(Some(9), Some(1)), sized(Some(1), Some(4))];
-        assert_eq!(percents(&by_slots), [20, 80]);
-        let extremes = [sized(Some(u64::MAX), None), sized(Some(u64::MAX), None)];
-        assert_eq!(percents(&extremes), [50, 50]);
-        assert_eq!(percents(&[sized(Some(0), None)]), [100]);
+    fn calls_are_divided_by_weights_and_evenly_without_any() {
+        assert_eq!(percents(&[100, 300].map(weighted)), [25, 75]);
+        assert_eq!(percents(&[u32::MAX; 2].map(weighted)), [50, 50]);
+        assert_eq!(percents(&[0, 0].map(weighted)), [50, 50]);
     }
 
     #[test]
