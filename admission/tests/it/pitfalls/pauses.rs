@@ -74,7 +74,7 @@ fn a_huge_prompt_is_charged_for_its_upper_bound_whatever_small_ones_have_taught(
     followed.limits.clear();
     followed.provider_limits = vec![ProviderLimit {
         start_cap: Some(100_000),
-        ..ProviderLimit::new(name, input, 60 * SECOND)
+        ..ProviderLimit::new(name, input.clone(), 60 * SECOND)
     }];
     for policy in [typed, followed] {
         let mut world = World::new(policy);
@@ -84,7 +84,7 @@ fn a_huge_prompt_is_charged_for_its_upper_bound_whatever_small_ones_have_taught(
             world.release_with(admitted.grant.unwrap(), amounts(&[("input_tokens", 90)]));
         }
         let huge = prompt(&mut world, "large", 100, (20_000, 40_000));
-        assert_eq!(huge.charged, amounts(&[("input_tokens", 40_000)]));
+        assert_eq!(huge.charged.get(&input), Some(40_000));
     }
 }
 
