@@ -59,7 +59,7 @@ async def post(command: Json) -> Json:
     async with caller.stream("POST", url, content=command["body"], headers=headers) as response:
         answer = {"result": "answered", "status": response.status_code, "reason": response.headers.get("x-weir-reason")}
         try:
-            return answer | {"body": (await response.aread()).decode()}
+            return answer | {"body": (await response.aread()).decode(errors="replace")}
         except httpx.TransportError:
             return answer
 

@@ -56,7 +56,10 @@ async def admit(command: Json) -> Json:
             raise Refused({"error": "unavailable"})
         if answer["status"] < 500 and answer["reason"] != "DEFERRED":
             error = "invalid" if answer["status"] == 400 else answer["reason"].lower()
-            raise Refused({"error": error, "spent": answer.get("spent"), "refuse_with": answer.get("refuse_with")})
+            own = answer.get("own_limit", {})
+            details = {name: answer.get(name) for name in ("limit", "spent", "refuse_with")}
+            details |= {"credit": own.get("credit") and answer.get("spent"), "restored": own.get("restored")}
+            raise Refused({"error": error} | details)
         await asyncio.sleep(answer.get("retry_in_ms", 100) / 1000)
     end, upstream = command.get("end", "settle"), answer.get("upstream")
     told = {"result": "sent", "ungated": answer.get("ungated", False), "upstream": upstream}

@@ -94,7 +94,7 @@ async def post(sender: Any, url: str, command: Json) -> Json:
     async with sender, sender.stream("POST", url, content=command["body"], headers=headers) as response:
         answer = {"result": "answered", "status": response.status_code, "reason": response.headers.get("x-weir-reason")}
         with suppress(Exception):
-            answer["body"] = (await response.aread()).decode()
+            answer["body"] = (await response.aread()).decode(errors="replace")
         return answer
 
 
@@ -194,7 +194,7 @@ class Driver:
             name = ERRORS.get(error.reason, "other") if isinstance(error, WeirError) else "other"
             answer = {"result": "error", "error": name, "detail": repr(error)}
             if isinstance(error, Rejected):
-                answer |= {"spent": error.spent, "refuse_with": error.refuse_with}
+                answer |= {it: getattr(error, it) for it in ("limit", "spent", "refuse_with", "credit", "restored")}
         print(json.dumps({"seq": command["seq"], "result": "ok"} | answer), flush=True)
         del self.tasks[command["seq"]]
 

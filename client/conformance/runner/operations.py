@@ -12,16 +12,20 @@ import struct
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
+from http import HTTPStatus
 from typing import Literal, NamedTuple
 
 Write = Callable[[bytes], object]
+Intercept = Callable[[Callable[[], object]], object]
+"""Is called when the node has answered, with the function that lets the client have that answer."""
 
 PRIORITY = "batch"
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, RST_STREAM = 0, 1, 3
 END_STREAM, END_HEADERS = 1, 4
 FRAME_BYTES_MAX = 16_384
-GRPC_CODES = {"OVERLOADED": 8, "NO_QUORUM": 14}
+GRPC_CODES = {"OVERLOADED": 8, "NO_QUORUM": 14, "MALFORMED": 3}
 
 
 class Refusal(NamedTuple):
@@ -31,18 +35,22 @@ class Refusal(NamedTuple):
 
 @dataclass(frozen=True)
 class Operation:
-    """A request that needs the log. Unless one of its two functions is called, it never gets an answer."""
+    """A request that needs the log. Unless one of its functions is called, it never gets an answer."""
 
     kind: Literal["ask", "dry_run", "report", "other"]
     content: bytes
     pass_on: Callable[[], object]
     refuse: Callable[[Refusal], object]
+    intercept: Callable[[Intercept], object] | None = None
+    """Passes it on, and holds its answer back. None for a unary request, whose headers cannot change their order."""
 
 
 class Http1:
     def __init__(self, take: Callable[[Operation], None], to_node: Write, to_client: Write) -> None:
         self._take, self._to_node, self._to_client = take, to_node, to_client
         self._unread = b""
+        self._intercept: Intercept | None = None
+        self._held = b""
 
     def requests(self, chunk: bytes) -> None:
         self._unread += chunk
@@ -53,17 +61,32 @@ class Http1:
         request, self._unread = head + blank + rest[:length], rest[length:]
         if head.startswith(b"POST "):
             is_ask = head.startswith(b"POST /v1/admit ")
-            self._take(Operation("ask" if is_ask else "other", request, lambda: self._to_node(request), self._refuse))
+            send = partial(self._send, request)
+            self._take(Operation("ask" if is_ask else "other", request, lambda: send(None), self._refuse, send))
         else:
             self._to_node(request)
 
     def answers(self, chunk: bytes) -> bytes:
-        return chunk
+        if not self._intercept:
+            return chunk
+        is_first, self._held = not self._held, self._held + chunk
+        if is_first:
+            self._intercept(self._deliver)
+        return b""
+
+    def _send(self, request: bytes, intercept: Intercept | None) -> None:
+        self._intercept = intercept
+        self._to_node(request)
+
+    def _deliver(self) -> None:
+        self._to_client(self._held)
+        self._intercept, self._held = None, b""
 
     def _refuse(self, refusal: Refusal) -> None:
-        body = json.dumps({"status": 503, "detail": "a planted fault"} | refusal._asdict())
+        status = HTTPStatus(400 if refusal.reason == "MALFORMED" else 503)
+        body = json.dumps({"status": status, "detail": "a planted fault"} | refusal._asdict())
         head = f"content-type: application/problem+json\r\ncontent-length: {len(body)}\r\n"
-        self._to_client(f"HTTP/1.1 503 Service Unavailable\r\n{head}\r\n{body}".encode())
+        self._to_client(f"HTTP/1.1 {status} {status.phrase}\r\n{head}\r\n{body}".encode())
 
 
 class Http2:
@@ -78,6 +101,8 @@ class Http2:
         # A refusal must not overtake the frame with which the node opens its side of a stream.
         self._seen: set[tuple[int, int]] = set()
         self._early: defaultdict[tuple[int, int], bytes] = defaultdict(bytes)
+        # By stream, and by the sequence number of the operation.
+        self._intercepts: defaultdict[int, dict[object, Intercept]] = defaultdict(dict)
 
     def requests(self, chunk: bytes) -> None:
         preface = chunk[: self._preface_left]
@@ -104,8 +129,26 @@ class Http2:
         whole = b""
         for kind, flags, stream, payload in _frames(self._unread_answers):
             self._seen.add((stream, kind))
+            if kind == DATA and self._intercepts.get(stream):
+                payload = self._without_intercepted(stream, payload)
             whole += _frame(kind, flags, stream, payload) + self._early.pop((stream, kind), b"")
         return whole
+
+    def _without_intercepted(self, stream: int, payload: bytes) -> bytes:
+        """A node writes its small answers whole, so a frame begins with a message."""
+        rest = b""
+        while len(payload) >= 5 and len(payload) >= (end := 5 + int.from_bytes(payload[1:5])):
+            for sequence, message in _answers_in(payload[5:end]):
+                if intercept := self._intercepts[stream].pop(sequence, None):
+                    intercept(partial(self._to_client, _data(stream, message)))
+                else:
+                    rest += _prefixed(message)
+            payload = payload[end:]
+        return rest + payload
+
+    def _send_intercepted(self, stream: int, sequence: object, message: bytes, intercept: Intercept) -> None:
+        self._intercepts[stream][sequence] = intercept
+        self._send(stream, message)
 
     def _message(self, stream: int, message: bytes) -> None:
         fields = dict(fields_of(message))
@@ -122,6 +165,7 @@ class Http2:
                     message,
                     lambda: self._send(stream, message),
                     lambda it: self._answer(stream, HEADERS, _field(1, sequence) + _field(2, _session_error(it))),
+                    partial(self._send_intercepted, stream, sequence, message),
                 )
             )
         elif {1, 2, 7} <= nested.keys():
@@ -139,12 +183,14 @@ class Http2:
     def _session_operation(self, stream: int, operation: bytes) -> None:
         fields = dict(fields_of(operation))
         ask, sequence = fields.get(3), _field(1, fields.get(1, 0))
+        message = _field(2, _field(1, operation))
         self._take(
             Operation(
                 _kind_of_ask(ask) if isinstance(ask, bytes) else "other",
                 operation,
-                lambda: self._send(stream, _field(2, _field(1, operation))),
+                lambda: self._send(stream, message),
                 lambda it: self._answer(stream, DATA, _field(2, _field(1, sequence + _field(7, _session_error(it))))),
+                partial(self._send_intercepted, stream, fields.get(1), message),
             )
         )
 
@@ -190,6 +236,17 @@ def _is_ungated_call(content: bytes) -> bool:
     return all(isinstance(fields.get(it), bytes) for it in (1, 2, 4)) and isinstance(fields.get(5), int)
 
 
+def _answers_in(message: bytes) -> Iterator[tuple[object, bytes]]:
+    """Splits a SessionResponse or a ForwardResponse into messages with one answer each, beside its sequence number."""
+    fields = dict(fields_of(message))
+    if fields.keys() != {2} or not isinstance(frame := fields[2], bytes):
+        yield fields.get(1), message
+        return
+    for number, part in fields_of(frame):
+        assert isinstance(part, bytes)
+        yield dict(fields_of(part)).get(1) if number == 1 else None, _field(2, _field(number, part))
+
+
 def _session_error(refusal: Refusal) -> bytes:
     code, reason = GRPC_CODES[refusal.reason], refusal.reason.encode()
     return _field(1, code) + _field(2, reason) + _field(3, b"a planted fault") + _field(4, refusal.retry_in_ms * 1000)
@@ -207,8 +264,12 @@ def _frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
     return len(payload).to_bytes(3) + struct.pack(">BBI", kind, flags, stream) + payload
 
 
+def _prefixed(message: bytes) -> bytes:
+    return struct.pack(">BI", 0, len(message)) + message
+
+
 def _data(stream: int, message: bytes) -> bytes:
-    data = struct.pack(">BI", 0, len(message)) + message
+    data = _prefixed(message)
     starts = range(0, len(data), FRAME_BYTES_MAX)
     return b"".join(_frame(DATA, 0, stream, data[at : at + FRAME_BYTES_MAX]) for at in starts)
 

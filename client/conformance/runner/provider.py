@@ -26,10 +26,12 @@ class Response(NamedTuple):
     headers: str = ""
     """Further lines for the head."""
     body: str = "{}"
+    """Bytes that are not UTF-8 are escaped as surrogates."""
     content_type: str = "application/json"
     status: int = 200
-    end: Literal["whole", "broken", "hang_up"] = "whole"
-    """The connection is closed before the last byte of a `broken` body, and instead of a response with `hang_up`."""
+    end: Literal["whole", "broken", "stalled", "hang_up"] = "whole"
+    """The connection is closed before the last byte of a `broken` body, and instead of a response with `hang_up`.
+    The last byte of a `stalled` body never comes."""
 
 
 def fullest_window(times: Sequence[float], seconds: float) -> int:
@@ -91,9 +93,10 @@ class Provider:
                 )
                 if end == "hang_up":
                     break
-                promised = len(body.encode()) + (end == "broken")
+                content = body.encode(errors="surrogateescape")
+                promised = len(content) + (end != "whole")
                 headers += f"content-type: {content_type}\r\ncontent-length: {promised}\r\n"
-                writer.write(f"HTTP/1.1 {status} Mock\r\n{headers}\r\n{body}".encode())
+                writer.write(f"HTTP/1.1 {status} Mock\r\n{headers}\r\n".encode() + content)
                 await writer.drain()
                 if end == "broken":
                     await asyncio.sleep(BREAK_AFTER_S)

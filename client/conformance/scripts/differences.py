@@ -4,9 +4,10 @@ import json
 from typing import NamedTuple
 
 from .rules import is_exempt
-from .script import Facts, Script
+from .script import DRAWS_APART_MAX, Facts, Script
 
 VALUE_CHARACTERS_SHOWN = 200
+PHASES = {"before": "", "outage": ", in the outage", "after": ", after the outage"}
 
 
 class Difference(NamedTuple):
@@ -30,24 +31,33 @@ class Difference(NamedTuple):
         return "\n".join([self.path, *sides])
 
 
+def _is_chance(difference: Difference) -> bool:
+    counts = [it if isinstance(it, int) else 0 for it in difference.values.values()]
+    return "/drawn/" in difference.path and max(counts) - min(counts) <= DRAWS_APART_MAX
+
+
 def differences(script: Script, facts: dict[str, Facts]) -> list[Difference]:
     """In the order of the calls, and with the books last, so that a cause comes before its effects."""
     paths = dict.fromkeys(path for it in facts.values() for path in it)
     found = []
     for path in sorted(paths, key=lambda it: (it.startswith("books"), it.partition("/")[0])):
         values = {name: it.get(path) for name, it in facts.items() if not is_exempt(name, script, it, path)}
-        if len((difference := Difference(path, values)).sides()) > 1:
+        if len((difference := Difference(path, values)).sides()) > 1 and not _is_chance(difference):
             found.append(difference)
     return found
 
 
 def described(script: Script, difference: Difference) -> str:
     lines = [str(difference)]
-    lines += [f"policy: {script.policy.replace('@', script.suffix).strip()}"]
+    lines += [f"policy: {script.policy.replace('@@', script.suffix).strip()}"]
     lines += [f"no connection to: {it or 'the provider'}" for it in script.dead]
+    lines += ["the target is restored from a backup"] * script.is_restored
     for number, call in enumerate(script.calls, 1):
         command = {name: it[:VALUE_CHARACTERS_SHOWN] if name == "body" else it for name, it in call.command.items()}
-        lines += [f"call {number}{', in the outage' * call.in_outage}: {script.way} {json.dumps(command)}"]
+        lines += [f"call {number}{PHASES[call.phase]}: {script.way} {json.dumps(command)}"]
+        lines += [f"  {call.copies} are made at once"] * (call.copies > 1)
+        lines += [f"  it runs until: {call.runs_until}"] * bool(call.runs_until)
+        lines += [f"  its caller leaves while it is {call.leaves}"] * bool(call.leaves)
         lines += [f"  an ask meets {it}" for it in call.ask_faults]
         lines += [f"  a release meets {it}" for it in call.release_faults]
         lines += [f"  the provider replies {it or 'nothing'}" for it in call.replies if script.way != "admit"]

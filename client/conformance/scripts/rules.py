@@ -9,6 +9,7 @@ from runner.provider import Response
 from .script import Call, Facts, Round, Script
 
 DELEGATE, GATEWAY = "delegate", "gateway"
+GATEWAY_PATHS = ("/v1/chat/completions", "/v1/responses", "/v1/messages", "/v1beta/models/seer:generateContent")
 ON_RUST = ("rust", "python", GATEWAY)
 
 
@@ -18,11 +19,14 @@ def plays(name: str, played: Round, script: Script) -> bool:
         # A node is never new to a target.
         return False
     if name == DELEGATE:
-        # A node never sends a call, and has no local share.
-        return script.way == "admit" and played.mode != "local"
+        # A node never sends a call, and has no local share. Its caller never leaves, and it is never restored.
+        is_plain = not script.is_restored and not any(it.leaves for it in script.calls)
+        return script.way == "admit" and played.mode != "local" and is_plain
     if name == GATEWAY:
         # A gateway sends each call itself, and goes on waiting for a silent provider when its caller has left.
-        return script.way != "admit" and all(all(it.replies) for it in script.calls)
+        replies = [reply for it in script.calls for reply in it.replies]
+        is_answered = all(it and it.end != "stalled" for it in replies)
+        return script.way != "admit" and script.path in GATEWAY_PATHS and is_answered
     return True
 
 
@@ -102,21 +106,28 @@ RULES = (
         "refusals_are_responses",
         "A response tells by its status and its reason what a client's error tells in fields.",
         None,
-        "told/(spent|refuse_with)",
+        "told/(limit|spent|refuse_with|credit|restored)",
         lambda it: it.script.way == "fetch",
     ),
     Rule(
         "gateway_refuses_by_a_response",
         "It does so for a routed call too, where a client's loop gets an error.",
         (GATEWAY,),
-        "told/(refusal_status|spent|refuse_with)",
+        "told/(refusal_status|limit|spent|refuse_with|credit|restored)",
         lambda it: it.script.way == "route",
+    ),
+    Rule(
+        "drivers_tell_of_leaving_a_body",
+        "A driver that is interrupted in a body says so, or answers without the body, as its language suggests.",
+        None,
+        "told",
+        lambda it: it.has_reply(lambda reply: bool(reply and reply.end == "stalled")),
     ),
     Rule(
         "delegate_is_no_client",
         "A node hands its callers' operations to the leader in the stored format, so only their effects are compared.",
         (DELEGATE,),
-        "ask|release|report|unsent report",
+        "ask|release|report|unsent report|early",
     ),
     Rule(
         "delegate_has_the_policy",
@@ -136,7 +147,7 @@ RULES = (
         "delegate_ends_a_long_poll",
         "In the closed mode, 503 may end a long poll before the outage has begun, and before a spent limit counts.",
         (DELEGATE,),
-        "told/(error|spent|refuse_with)",
+        "told/(error|limit|spent|refuse_with|credit)",
         lambda it: any(it.facts.get(f"call {number}/told/error") == "unavailable" for number in it.calls),
     ),
     Rule(
@@ -164,6 +175,13 @@ RULES = (
 
 # These are not by design. Each goes when its implementation is mended.
 KNOWN_FAULTS = (
+    Rule(
+        "malformed_release_is_given_up",
+        "Unless it was kept, Rust's core does not send it again without its result, so its grant stays open.",
+        (*ON_RUST, DELEGATE),
+        "",
+        lambda it: any("MALFORMED" in call.release_faults for call in it.script.calls),
+    ),
     Rule(
         "python_loses_the_status_of_a_broken_error",
         "Its transport reads an error ahead, and raises the break in place of the response.",

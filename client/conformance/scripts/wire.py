@@ -3,12 +3,15 @@
 Times, ids and the means of waiting are left out, since no two runs have the same.
 """
 
+import asyncio
 import base64
 import json
 import re
+import time
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
+from dataclasses import dataclass, field
 from typing import Any
 
 from runner import Json
@@ -18,6 +21,8 @@ from runner.operations import Operation, Refusal, fields_of
 from .script import Fault
 
 PAUSE_MS = 50
+# A client may hold some asks of a crowd back until the first are answered. This is below every client's timeout.
+GATHER_S = 0.4
 OUTCOMES = (None, "ok", "throttled", "failed", "not_sent")
 # Fields of admission.proto by their numbers, each with a name and a type. A dict is a map, and a list is repeated.
 Schema = dict[int, tuple[str, Any]]
@@ -28,7 +33,7 @@ RESPONSE: Schema = {
 CALL: Schema = {1: ("target", str), 2: ("tenant", str), 3: ("priority", str), 4: ("id", str), 5: ("attempt", int)}
 ASK: Schema = CALL | {
     **{7: ("cost", {str: int}), 8: ("cost_max", {str: int}), 9: ("labels", {str: str})},
-    **{16: ("upstreams", [str]), 17: ("avoid", [str])},
+    **{10: ("deadline_us", int), 16: ("upstreams", [str]), 17: ("avoid", [str])},
 }
 RELEASE: Schema = {
     **{1: ("target", str), 2: ("grant", bytes), 3: ("actual", {str: int}), 4: ("outcome", OUTCOMES)},
@@ -92,7 +97,32 @@ def _messages(content: bytes) -> Iterator[tuple[str, Json]]:
             # A grant stands for its target, whose name it contains.
             if found := TARGET.search(base64.urlsafe_b64decode(message.get("grant", "g")[1:] + "==")):
                 message["target"] = found[0].decode()
-            yield kind, _known(message, schema)
+            yield kind, _known(message | {"deadline_us": message.get("deadline_ms", 0) * 1000}, schema)
+
+
+@dataclass
+class Lane:
+    """The operations of one kind for one target."""
+
+    faults: list[Fault] = field(default_factory=list)
+    seen: dict[object, Json] = field(default_factory=dict)
+    """An operation that was sent several times counts once, in its last form."""
+    begun_at: list[float] = field(default_factory=list)
+    """When each of those first came, in seconds of the monotonic clock."""
+    paused_until: float = 0
+    is_impatient: bool = False
+    """An operation has come within the pause that a refusal for overload had named."""
+    held: list[Callable[[], object]] = field(default_factory=list)
+    """Each delivers an answer that the node has given, or passes on an ask of a crowd."""
+    crowd: int = 0
+    """So many asks are gathered before any goes on."""
+    claims: int = 0
+    """Those of the gathered asks that claim a time to return from overload. A session claims one for all."""
+
+    def let_go(self) -> None:
+        held, self.held, self.crowd = self.held, [], 0
+        for it in held:
+            it()
 
 
 class Wire(Decisions):
@@ -100,16 +130,15 @@ class Wire(Decisions):
 
     def __init__(self, *, readable: bool) -> None:
         super().__init__()
-        self.faults: defaultdict[tuple[str, str], list[Fault]] = defaultdict(list)
+        self.lanes: defaultdict[tuple[str, str], Lane] = defaultdict(Lane)
         """By target and kind of operation."""
         self._readable = readable
-        self._seen: defaultdict[tuple[str, str], dict[object, Json]] = defaultdict(dict)
 
     def reports(self, target: str, call: int) -> list[Json]:
         """Those of the call with this number, in an order that does not depend on their arrival."""
-        found = [it for it in self._seen[target, "report"].values() if it.get("labels", {}).get("call") == str(call)]
+        seen = self.lanes[target, "report"].seen.values()
         return sorted(
-            found,
+            [it for it in seen if it.get("labels", {}).get("call") == str(call)],
             key=lambda it: (
                 it["labels"].get("provider"),
                 str(it.get("response", {}).get("status")),
@@ -117,18 +146,48 @@ class Wire(Decisions):
             ),
         )
 
-    def collect(self, target: str, kind: str) -> list[Json]:
-        """The operations since the last look. One that was sent several times counts once, in its last form."""
-        return list(self._seen.pop((target, kind), {}).values())
+    def collect(self, target: str, kind: str) -> Lane:
+        """What has happened since the last look. Faults that nothing has met are dropped."""
+        return self.lanes.pop((target, kind), Lane())
 
     def take(self, operation: Operation) -> None:
-        key = "", ""
+        lane = Lane()
         if not self._readable and (found := TARGET.search(operation.content)):
-            key = found[0].decode(), "ask" if operation.kind == "ask" else "release"
+            lane = self.lanes[found[0].decode(), "ask" if operation.kind == "ask" else "release"]
         for kind, message in _messages(operation.content) if self._readable and operation.kind != "dry_run" else ():
-            key = message.pop("target", ""), kind
-            self._seen[key][tuple(message.pop(it, None) for it in ("id", "attempt", "grant"))] = message
-        if not self.faults[key]:
-            operation.pass_on()
-        elif (fault := self.faults[key].pop(0)) != "silence":
+            lane = self.lanes[message.pop("target", ""), kind]
+            key = tuple(message.pop(it, None) for it in ("id", "attempt", "grant"))
+            lane.begun_at += [] if key in lane.seen else [time.monotonic()]
+            lane.seen[key] = message
+        lane.is_impatient |= time.monotonic() < lane.paused_until
+        if self._state != "sound":
+            super().take(operation)
+        elif lane.crowd:
+            _gather(lane, operation)
+        else:
+            lane.let_go()
+            _strike(lane, operation)
+
+
+def _gather(lane: Lane, operation: Operation) -> None:
+    lane.claims += b"\r\nweir-asks:" in operation.content.lower()
+    lane.held.append(operation.pass_on)
+    if len(lane.held) == lane.crowd:
+        lane.let_go()
+    elif len(lane.held) == 1:
+        asyncio.get_running_loop().call_later(GATHER_S, lane.let_go)
+
+
+def _strike(lane: Lane, operation: Operation) -> None:
+    match fault := lane.faults.pop(0) if lane.faults else None:
+        case "silence":
+            pass
+        case "lost_answer" if operation.intercept:
+            operation.intercept(lambda _: None)
+        case "late_answer" if operation.intercept:
+            operation.intercept(lambda deliver: lane.held.append(deliver))
+        case "OVERLOADED" | "NO_QUORUM" | "MALFORMED":
+            lane.paused_until = time.monotonic() + PAUSE_MS / 1000 * (fault == "OVERLOADED")
             operation.refuse(Refusal(fault, PAUSE_MS))
+        case _:
+            operation.pass_on()

@@ -94,7 +94,8 @@ func (d *driver) serve(ctx context.Context, c *command) {
 	if err != nil {
 		result = answer{"result": "error", "error": nameOf(err), "detail": err.Error()}
 		if told := (*weir.Error)(nil); errors.As(err, &told) {
-			result["spent"], result["refuse_with"] = told.Spent, told.RefuseWith
+			result["limit"], result["spent"], result["refuse_with"] = told.Limit, told.Spent, told.RefuseWith
+			result["credit"], result["restored"] = told.Credit, told.Restored
 		}
 	}
 	result["seq"] = c.Seq

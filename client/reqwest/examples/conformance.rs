@@ -56,6 +56,9 @@ impl From<&Error> for Failure {
         if let (Error::Rejected(rejection), Some(fields)) = (error, failure.0.as_object_mut()) {
             fields.insert("spent".into(), json!(rejection.is_spent()));
             fields.insert("refuse_with".into(), json!(rejection.refuse_with()));
+            fields.insert("limit".into(), json!(rejection.limit));
+            fields.insert("credit".into(), json!(rejection.needs_top_up()));
+            fields.insert("restored".into(), json!(rejection.is_restored()));
         }
         failure
     }

@@ -185,7 +185,8 @@ function nameOf(error: unknown): string {
 }
 
 function failure(error: unknown): Answer {
-  const told = error instanceof WeirError ? { spent: error.spent, refuse_with: error.refuseWith } : {};
+  const { limit, spent, refuseWith, credit, restored }: Partial<WeirError> = error instanceof WeirError ? error : {};
+  const told = { limit, spent, refuse_with: refuseWith, credit, restored };
   return { result: "error", error: nameOf(error), detail: String(error), ...told };
 }
 
