@@ -51,9 +51,16 @@ class Rule(NamedTuple):
     when: Callable[[Case], bool] = lambda _: True
 
 
-def _may_lack_usage(case: Case) -> bool:
-    gated = (it for it in case.calls.values() if not it.in_outage)
-    return any(it.replies[1:] or "event: error" in str(it.replies) or it.command.get("end") == "throw" for it in gated)
+def _may_fail(call: Call) -> bool:
+    return bool(call.replies[1:]) or "event: error" in str(call.replies) or call.command.get("end") == "throw"
+
+
+def _is_estimated_after_an_outage(case: Case) -> bool:
+    def may_lack_usage(call: Call) -> bool:
+        is_told = case.script.way != "admit" or "tokens" in call.command.get("actual", {})
+        return _may_fail(call) or (not is_told and call.command.get("end") == "settle")
+
+    return any(it.in_outage and may_lack_usage(it) for it in case.calls.values())
 
 
 def _is_retried_by_gateway(case: Case) -> bool:
@@ -61,14 +68,6 @@ def _is_retried_by_gateway(case: Case) -> bool:
     failures = [reply for call in case.calls.values() for reply in call.replies[:-1]]
     is_alike = case.script.way == "fetch" and all(it and it.status == 429 and it.headers for it in failures)
     return bool(case.script.dead or (failures and not is_alike) or case.has_reply(lambda it: "event: error" in str(it)))
-
-
-def _follows_a_routed_refusal(case: Case) -> bool:
-    gated = [number for number, it in enumerate(case.script.calls, 1) if not it.in_outage]
-    is_refused = any(
-        case.facts.get(f"call {it}/told/error") in ("deadline", "queue_full", "never_fits") for it in gated
-    )
-    return bool(case.script.upstreams) and is_refused and any(it.in_outage for it in case.calls.values())
 
 
 def _is_invalid_in_outage(case: Case) -> bool:
@@ -81,7 +80,14 @@ RULES = (
         "A gated call that breaks off or fails is billed for the output of its time, which no two runs share.",
         None,
         r"books/(used/tokens|ledger/.*/estimated_pico_usd)",
-        _may_lack_usage,
+        lambda it: any(_may_fail(call) and not call.in_outage for call in it.calls.values()),
+    ),
+    Rule(
+        "billed_by_the_mean",
+        "An ungated call without usage is billed by the calls that were booked before it, and reports have no order.",
+        None,
+        r"books/(used/tokens|ledger/.*/estimated_pico_usd)",
+        _is_estimated_after_an_outage,
     ),
     Rule(
         "unsent_calls_in_an_outage",
@@ -168,13 +174,29 @@ RULES = (
         "gateway_estimates_routed_calls",
         "A gateway estimates every call from its body, while the caller of a client's loop names the cost.",
         (GATEWAY,),
-        r"(ask|report) \d/cost|books/(used/tokens|ledger/.*/estimated_pico_usd)",
+        r"(ask|report|early) \d/cost|books/(used/tokens|ledger/.*/estimated_pico_usd)",
         lambda it: it.script.way == "route",
+    ),
+    Rule(
+        "gateway_knows_who_caches",
+        "A gateway lowers no estimate for cache markers that mean nothing to the model, since any caller can set them.",
+        (GATEWAY,),
+        r"(ask|report|early) \d/cost/",
+        lambda it: (
+            it.script.profile == "openai" and any("cache_control" in call.command["body"] for call in it.calls.values())
+        ),
     ),
 )
 
 # These are not by design. Each goes when its implementation is mended.
 KNOWN_FAULTS = (
+    Rule(
+        "typescript_keeps_other_fields",
+        "Of a usage with too many fields it keeps those that come first, and the others those that sort first.",
+        ("typescript",),
+        r"(release|report) \d/response/usage|books/(used/tokens|ledger)",
+        lambda it: it.has_reply(lambda reply: bool(reply and "kind_64_tokens" in reply.body)),
+    ),
     Rule(
         "malformed_release_is_given_up",
         "Unless it was kept, Rust's core does not send it again without its result, so its grant stays open.",
@@ -183,27 +205,13 @@ KNOWN_FAULTS = (
         lambda it: any("MALFORMED" in call.release_faults for call in it.script.calls),
     ),
     Rule(
-        "python_loses_the_status_of_a_broken_error",
-        "Its transport reads an error ahead, and raises the break in place of the response.",
-        ("python",),
-        "told/(result|error|status)",
-        lambda it: it.has_reply(lambda reply: bool(reply and reply.status >= 400 and reply.end == "broken")),
-    ),
-    Rule(
         "failover_after_an_error_event",
-        "If the first event of a stream is an error, only TypeScript and Go try another upstream.",
-        ("rust", "python"),
+        "If the first event of a stream is an error, Rust's client does not try another upstream.",
+        ("rust",),
         "",
         lambda it: (
             it.script.way == "route" and it.has_reply(lambda reply: bool(reply and reply.body.startswith("event: err")))
         ),
-    ),
-    Rule(
-        "holds_of_routed_calls",
-        "After our own limit has refused a routed call, Rust's core holds other calls or upstreams in an outage.",
-        ("typescript", "go"),
-        "",
-        _follows_a_routed_refusal,
     ),
     Rule(
         "python_does_not_say_that_its_caller_left",

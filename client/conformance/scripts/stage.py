@@ -30,8 +30,6 @@ LONG_OUTAGE_S = 32
 READS_POLICY_S = 2.5
 # The books are final when nothing has changed for this long. Nobody tells when a node or a gateway has reported all.
 QUIET_S = 1.5
-# Some implementations never send a release again that was refused as malformed.
-GIVEN_UP_AFTER_S = 8
 # More would make grants late on a busy machine.
 CALLS_AT_A_TIME = 6
 # A call that has been refused so often for the reservations of another counts as kept waiting.
@@ -51,6 +49,11 @@ def flattened(path: str, value: object) -> Iterator[tuple[str, object]]:
             yield from flattened(f"{path}/{name}", it)
     elif value:
         yield path, value
+
+
+def waiting_in(target: Json) -> int:
+    """The calls in a target's own queue and in those of its accounts."""
+    return int(target["waiting"] + target.get("accounts", {}).get("blocked", 0))
 
 
 async def eventually(is_true: Callable[[], object]) -> None:
@@ -269,7 +272,7 @@ class Stage(Play):
                 return
             asks, running = self._wire.lanes[target, "ask"], self._running.get(target)
             is_beside = running is not None and running.call.runs_until == "next_call" and not call.in_outage
-            is_queued = (is_beside or call.leaves == "queued") and (await self._target(begun.script))["waiting"]
+            is_queued = (is_beside or call.leaves == "queued") and waiting_in(await self._target(begun.script))
             is_leaving = {"unanswered": asks.held, "queued": is_queued, None: visit.is_silent}[call.leaves]
             if is_leaving and not has_left:
                 has_left = True
@@ -338,13 +341,12 @@ class Stage(Play):
 
     async def _note_releases(self, begun: Begun) -> None:
         """The next call has to meet the true charge of this one. A grant that stays open shows in the books."""
-        patience_s = GIVEN_UP_AFTER_S if "MALFORMED" in begun.call.release_faults else PATIENCE_S / 2
-        script, until = begun.script, time.monotonic() + patience_s
+        script, until = begun.script, time.monotonic() + PATIENCE_S / 2
         running = self._running.get(script.target)
         grants_left = 1 if running and not running.call.in_outage and not running.visit.goes_on.is_set() else 0
         while time.monotonic() < until:
             target = await self._target(script)
-            if target["grants"] <= grants_left and not target["waiting"]:
+            if target["grants"] <= grants_left and not waiting_in(target):
                 break
             await asyncio.sleep(POLL_S)
         lane = self._wire.collect(script.target, "release")
@@ -360,7 +362,7 @@ class Stage(Play):
         ledger = await self._cluster.read(f"/v1/ledger?target={script.target}")
         used = {it["name"]: it["used"] for it in target["limits"] if it["name"] in ("requests", "tokens")}
         rows = {f"{it.pop('tenant')} {it.pop('value')}": it for it in ledger["rows"]}
-        return {"used": used, "grants": target["grants"], "waiting": target["waiting"], "ledger": rows}
+        return {"used": used, "grants": target["grants"], "waiting": waiting_in(target), "ledger": rows}
 
     async def _final_books(self) -> list[Json]:
         before = None

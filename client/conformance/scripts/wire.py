@@ -133,6 +133,7 @@ class Wire(Decisions):
         self.lanes: defaultdict[tuple[str, str], Lane] = defaultdict(Lane)
         """By target and kind of operation."""
         self._readable = readable
+        self._collected: set[object] = set()
 
     def reports(self, target: str, call: int) -> list[Json]:
         """Those of the call with this number, in an order that does not depend on their arrival."""
@@ -148,15 +149,19 @@ class Wire(Decisions):
 
     def collect(self, target: str, kind: str) -> Lane:
         """What has happened since the last look. Faults that nothing has met are dropped."""
-        return self.lanes.pop((target, kind), Lane())
+        lane = self.lanes.pop((target, kind), Lane())
+        self._collected |= {(target, kind, key) for key in lane.seen}
+        return lane
 
     def take(self, operation: Operation) -> None:
         lane = Lane()
         if not self._readable and (found := TARGET.search(operation.content)):
             lane = self.lanes[found[0].decode(), "ask" if operation.kind == "ask" else "release"]
         for kind, message in _messages(operation.content) if self._readable and operation.kind != "dry_run" else ():
-            lane = self.lanes[message.pop("target", ""), kind]
+            target = message.pop("target", "")
             key = tuple(message.pop(it, None) for it in ("id", "attempt", "grant"))
+            # An operation whose answer was lost may be repeated during the next call, and is none of that call's.
+            lane = Lane() if (target, kind, key) in self._collected else self.lanes[target, kind]
             lane.begun_at += [] if key in lane.seen else [time.monotonic()]
             lane.seen[key] = message
         lane.is_impatient |= time.monotonic() < lane.paused_until
