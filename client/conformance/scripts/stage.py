@@ -285,7 +285,7 @@ class Stage(Play):
         """Ends the target's running call, if that waits for this event."""
         if (begun := self._running.get(script.target)) and begun.call.runs_until == event:
             del self._running[script.target]
-            self._wire.lanes[script.target, "release"].faults = list(begun.call.release_faults)
+            self._wire.lanes[script.target, "release"].faults += begun.call.release_faults
             begun.visit.goes_on.set()
             await self._attend(begun)
             await self._note_end(begun, is_cut_off=event == "outage")

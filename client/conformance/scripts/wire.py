@@ -167,7 +167,8 @@ class Wire(Decisions):
         lane.is_impatient |= time.monotonic() < lane.paused_until
         if self._state != "sound":
             super().take(operation)
-        elif lane.crowd:
+        elif lane.crowd and operation.content.startswith(b"POST "):
+            # Only over HTTP/1.1, since a node ends a session whose operations change their order.
             _gather(lane, operation)
         else:
             lane.let_go()
