@@ -71,6 +71,8 @@ async def run(grant: Grant, command: Json, connected: Connected = None) -> None:
         grant.connection_failed()
         return
     response = await get(command["url"], grant, connected)
+    if "webhook" in command:
+        await get(command["webhook"], grant, None)
     if command.get("end") == "throw":
         raise OwnError
     if command.get("end") == "report":

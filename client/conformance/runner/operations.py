@@ -25,12 +25,15 @@ PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, RST_STREAM = 0, 1, 3
 END_STREAM, END_HEADERS = 1, 4
 FRAME_BYTES_MAX = 16_384
-GRPC_CODES = {"OVERLOADED": 8, "NO_QUORUM": 14, "MALFORMED": 3}
+GRPC_CODES = {"OVERLOADED": 8, "NO_QUORUM": 14, "MALFORMED": 3, "UNAUTHENTICATED": 16, "FORBIDDEN": 7}
+HTTP_STATUSES = {"OVERLOADED": 503, "NO_QUORUM": 503, "MALFORMED": 400, "UNAUTHENTICATED": 401, "FORBIDDEN": 403}
 
 
 class Refusal(NamedTuple):
     reason: str
     retry_in_ms: int
+    refusal: bool = False
+    """The node refuses the credential, and cannot confirm its access policy."""
 
 
 @dataclass(frozen=True)
@@ -83,7 +86,7 @@ class Http1:
         self._intercept, self._held = None, b""
 
     def _refuse(self, refusal: Refusal) -> None:
-        status = HTTPStatus(400 if refusal.reason == "MALFORMED" else 503)
+        status = HTTPStatus(HTTP_STATUSES[refusal.reason])
         body = json.dumps({"status": status, "detail": "a planted fault"} | refusal._asdict())
         head = f"content-type: application/problem+json\r\ncontent-length: {len(body)}\r\n"
         self._to_client(f"HTTP/1.1 {status} {status.phrase}\r\n{head}\r\n{body}".encode())
@@ -249,7 +252,8 @@ def _answers_in(message: bytes) -> Iterator[tuple[object, bytes]]:
 
 def _session_error(refusal: Refusal) -> bytes:
     code, reason = GRPC_CODES[refusal.reason], refusal.reason.encode()
-    return _field(1, code) + _field(2, reason) + _field(3, b"a planted fault") + _field(4, refusal.retry_in_ms * 1000)
+    error = _field(1, code) + _field(2, reason) + _field(3, b"a planted fault") + _field(4, refusal.retry_in_ms * 1000)
+    return error + _field(7, _field(1, b"refusal")) * refusal.refusal
 
 
 def _frames(unread: bytearray) -> Iterator[tuple[int, int, int, bytes]]:

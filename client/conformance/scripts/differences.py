@@ -59,6 +59,7 @@ def described(script: Script, difference: Difference) -> str:
         lines += [f"  it runs until: {call.runs_until}"] * bool(call.runs_until)
         lines += [f"  its caller leaves while it is {call.leaves}"] * bool(call.leaves)
         lines += [f"  an ask meets {it}" for it in call.ask_faults]
+        lines += [f"  each ask is denied as {call.denial}"] * bool(call.denial)
         lines += [f"  a release meets {it}" for it in call.release_faults]
         lines += [f"  the provider replies {it or 'nothing'}" for it in call.replies if script.way != "admit"]
     return "\n".join(lines)

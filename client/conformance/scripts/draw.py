@@ -8,7 +8,7 @@ from runner import Json
 from runner.provider import Response
 
 from . import policies, shapes
-from .script import DRAWS, Call, Event, Fault, Round, Script, Way
+from .script import DRAWS, Call, Denial, Event, Fault, Round, Script, Way
 
 MODES: list[Literal["open", "local", "closed"]] = ["open", "local", "open", "closed"]
 SPELLS: list[Literal["withheld", "overloaded"] | None] = [None, "overloaded", "withheld"]
@@ -18,6 +18,8 @@ TENANTS = ("acme", "acme", "globex")
 DEADLINE_MS = 30_000
 # A call without room in a local share waits for all of its deadline. Only a target's first waits for the outage.
 LOCAL_DEADLINE_MS, LATER_DEADLINE_MS = 6_000, 1_500
+# Enough for a crowd to be denied at once, and too little for its calls to pause one after the other.
+DENIED_DEADLINE_MS = 8_000
 LINK_FAULTS: tuple[Fault, ...] = ("OVERLOADED", "NO_QUORUM", "silence", "lost_answer", "late_answer")
 
 
@@ -26,6 +28,7 @@ def draw(seed: int) -> Round:
     chance, mode = Random(seed), MODES[seed % 4]
     plots = [_sequence] * 27 + [_contest] * 4 + [_crowd] * 2 + [_restored]
     plots += {"open": [_draws] * 6, "local": [_share] * 6, "closed": [_sequence] * 6}[mode]
+    plots += [_denied] * 3 + [_exchanges] * 8
     return Round(
         seed=seed,
         mode=mode,
@@ -105,6 +108,14 @@ def _plain(model: str = "chat", /, **fields: object) -> Call:
     return Call(command={"call": call, "body": body, "actual": actual}, replies=(Response(body=usage),))
 
 
+def _exchanges(chance: Random, number: int, *, is_local: bool) -> Script:
+    """Many requests and responses of one API without any fault, since their shapes vary more than all else."""
+    script = _blank(number, "fetch", policies.HEAD + policies.PRICES, shapes.path(chance))
+    calls = [_call(chance, script, fails=False) for _ in range(12)]
+    # A local share would keep most of so many calls waiting.
+    return replace(script, calls=(*calls[:9], *[it if is_local else replace(it, phase="outage") for it in calls[9:]]))
+
+
 def _contest(chance: Random, number: int, *, is_local: bool) -> Script:
     """A call needs what a running call has reserved. It is refused, asks again, waits or leaves."""
     script = _blank(number, "admit" if number % 2 else "fetch", policies.contested(chance))
@@ -117,10 +128,20 @@ def _contest(chance: Random, number: int, *, is_local: bool) -> Script:
 
 def _crowd(chance: Random, number: int, *, is_local: bool) -> Script:
     """More calls at once than our own limit admits. The outage shows what the client has kept of their answers."""
-    script = _blank(number, "admit", policies.for_crowd(chance, is_paced=not is_local and bool(number % 2)))
+    is_paced = not is_local and bool(number % 2)
+    script = _blank(number, "admit", policies.for_crowd(chance, is_paced=is_paced))
     later = [_in_outage(_plain(tenant=it), is_local=is_local) for it in ("acme", "globex")]
-    calls = [replace(_plain(labels={"provider": "openai", "model": "chat"}), copies=chance.randint(3, 6)), *later]
-    return replace(script, calls=tuple(calls))
+    crowd = replace(_plain(labels={"provider": "openai", "model": "chat"}), copies=chance.randint(3, 6))
+    return replace(script, calls=(replace(crowd, is_gathered=not is_paced), *later))
+
+
+def _denied(chance: Random, number: int, *, is_local: bool) -> Script:
+    """For a while the node refuses the credential, to single calls and to crowds. Each has to fail at once."""
+    denial = get_args(Denial)[number % 3]
+    sizes = [1, *[chance.choice([1, DRAWS]) for _ in range(2)]]
+    denied = [replace(_plain(deadline_ms=DENIED_DEADLINE_MS), denial=denial, copies=it) for it in sizes]
+    calls = (_plain(), *denied, _plain(), _in_outage(_plain(), is_local=is_local))
+    return replace(_blank(number, "admit", policies.HEAD), calls=calls)
 
 
 def _restored(chance: Random, number: int, *, is_local: bool) -> Script:
@@ -195,6 +216,11 @@ def _own_scope(chance: Random, script: Script, call: Json, *, fails: bool) -> Js
         call["affinity"] = _affinity(chance)
     else:
         call["labels"]["provider"] = script.profile
-    command = {"call": call, "end": chance.choice(["throw", "not_sent", "connection_failed"]) if fails else "settle"}
+    command: Json = {
+        "call": call,
+        "end": chance.choice(["throw", "not_sent", "connection_failed"]) if fails else "settle",
+    }
+    if command["end"] == "throw" and chance.random() < 0.7:
+        command["webhook"] = chance.choice(["hooks/done", "responses", "v2/orders"])
     used = {"tokens": 700, "input_tokens": 500, "output_tokens": 200}
     return command | chance.choice([{}, {"actual": used}, {"actual": {"output_tokens": 50}}])

@@ -14,6 +14,9 @@ prices.model."see*" = { input_tokens = "1", output_tokens = "4" }
 prices.model.bot = "writer"
 prices.model.painter = { input_tokens = "5", extra = { input_image = "10", output_image = "40" } }
 prices.model.embedder = { input_tokens = "0.1" }
+prices.model.reader = "embedder"
+prices.model.listener = "chat"
+prices.model.speaker = "chat"
 """
 SPENT_SOON = 'kind = "fixed", per = "month", enforced_by = "us"'
 CREDIT = 'kind = "fixed", per = "never", refuse_with = 402'

@@ -20,8 +20,12 @@ def plays(name: str, played: Round, script: Script) -> bool:
         return False
     if name == DELEGATE:
         # A node never sends a call, and has no local share. Its caller never leaves, and it is never restored.
-        is_plain = not script.is_restored and not any(it.leaves for it in script.calls)
+        # Nor does it show another node a caller's credential.
+        is_plain = not script.is_restored and not any(it.leaves or it.denial for it in script.calls)
         return script.way == "admit" and played.mode != "local" and is_plain
+    if name == "typescript":
+        # It denies an unchecked credential only once its probes fail too, which a planted refusal spares.
+        return all(it.denial != "unchecked" for it in script.calls)
     if name == GATEWAY:
         # A gateway sends each call itself, and goes on waiting for a silent provider when its caller has left.
         replies = [reply for it in script.calls for reply in it.replies]
@@ -55,12 +59,20 @@ def _may_fail(call: Call) -> bool:
     return bool(call.replies[1:]) or "event: error" in str(call.replies) or call.command.get("end") == "throw"
 
 
-def _is_estimated_after_an_outage(case: Case) -> bool:
-    def may_lack_usage(call: Call) -> bool:
-        is_told = case.script.way != "admit" or "tokens" in call.command.get("actual", {})
-        return _may_fail(call) or (not is_told and call.command.get("end") == "settle")
+def _settles_without_its_use(call: Call) -> bool:
+    return call.command.get("end") == "settle" and "tokens" not in call.command.get("actual", {})
 
-    return any(it.in_outage and may_lack_usage(it) for it in case.calls.values())
+
+def _has_passed_on_no_usage(case: Case) -> bool:
+    responses = [it.removesuffix("status") for it in case.facts if it.endswith("/response/status")]
+    return any(
+        f"{response}partial" in case.facts or not any(it.startswith(f"{response}usage/") for it in case.facts)
+        for response in responses
+    )
+
+
+def _has_webhook(case: Case) -> bool:
+    return any("webhook" in it.command for it in case.calls.values())
 
 
 def _is_retried_by_gateway(case: Case) -> bool:
@@ -77,17 +89,17 @@ def _is_invalid_in_outage(case: Case) -> bool:
 RULES = (
     Rule(
         "billed_by_time",
-        "A gated call that breaks off or fails is billed for the output of its time, which no two runs share.",
+        "A call that fails or has no whole usage is billed for the output of its time, which no two runs share.",
         None,
         r"books/(used/tokens|ledger/.*/estimated_pico_usd)",
-        lambda it: any(_may_fail(call) and not call.in_outage for call in it.calls.values()),
+        lambda it: any(map(_may_fail, it.calls.values())) or _has_passed_on_no_usage(it),
     ),
     Rule(
         "billed_by_the_mean",
         "An ungated call without usage is billed by the calls that were booked before it, and reports have no order.",
         None,
         r"books/(used/tokens|ledger/.*/estimated_pico_usd)",
-        _is_estimated_after_an_outage,
+        lambda it: any(call.in_outage and _settles_without_its_use(call) for call in it.calls.values()),
     ),
     Rule(
         "unsent_calls_in_an_outage",
@@ -128,6 +140,13 @@ RULES = (
         None,
         "told",
         lambda it: it.has_reply(lambda reply: bool(reply and reply.end == "stalled")),
+    ),
+    Rule(
+        "scopes_without_errors",
+        "A dropped guard and a plain release learn nothing of the caller's error, so their drivers call no webhook.",
+        ("rust", DELEGATE),
+        "told",
+        _has_webhook,
     ),
     Rule(
         "delegate_is_no_client",
@@ -190,6 +209,33 @@ RULES = (
 
 # These are not by design. Each goes when its implementation is mended.
 KNOWN_FAULTS = (
+    Rule(
+        "python_refunds_after_a_webhook",
+        "It takes any failed connection in a scope for the provider's, also after the call was served.",
+        ("python",),
+        "release|report|books",
+        _has_webhook,
+    ),
+    Rule(
+        "upstream_is_blamed_for_a_webhook",
+        "They take any error of the network in a routed call's scope for a missing response, which its breaker counts.",
+        ("typescript", "go"),
+        r"(release|report) \d/(outcome|response/(status|partial))",
+        lambda it: bool(it.script.upstreams) and _has_webhook(it),
+    ),
+    Rule(
+        "delegate_has_its_own_weights",
+        "In an outage it draws by its own reading of the caps, and not by the weights that nodes give to clients.",
+        (DELEGATE,),
+        "told/drawn",
+    ),
+    Rule(
+        "replaced_grant_reopens_a_spent_limit",
+        "A grant that replaces a late one passes for new room, so that an outage lets the tenant's calls through.",
+        None,
+        "",
+        lambda it: "call 1/asking/a_crowd_asks_again" in it.facts,
+    ),
     Rule(
         "typescript_keeps_other_fields",
         "Of a usage with too many fields it keeps those that come first, and the others those that sort first.",

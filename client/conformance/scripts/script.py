@@ -10,6 +10,8 @@ Way = Literal["admit", "fetch", "route"]
 """The driver's command: the caller's own scope, a transport, or a loop that fails over."""
 Fault = Literal["OVERLOADED", "NO_QUORUM", "MALFORMED", "silence", "lost_answer", "late_answer"]
 """The first three are refusals. A `late_answer` arrives when the client has repeated its operation."""
+Denial = Literal["UNAUTHENTICATED", "FORBIDDEN", "unchecked"]
+"""How a node refuses a credential. With `unchecked` it says that it has no quorum to ask whether that is right."""
 Phase = Literal["before", "outage", "after"]
 Event = Literal["next_call", "outage", "return"]
 """The next call has ended or is kept waiting, the outage has begun, or the cluster is back."""
@@ -28,12 +30,16 @@ class Call:
     phase: Phase = "before"
     copies: int = 1
     """So many are made at once. Their facts are compared without an order."""
+    is_gathered: bool = False
+    """The asks of the copies are held back until all have come, so that they are under way together."""
     runs_until: Event | None = None
     """The provider holds its reply back until then, and the script goes on meanwhile."""
     leaves: Literal["unanswered", "queued"] | None = None
     """The caller gives up while the answer to its ask is on its way, or while the call has a place in the queue."""
     ask_faults: tuple[Fault, ...] = ()
     """What the call's first asks meet. Later ones reach the node."""
+    denial: Denial | None = None
+    """What all of its asks meet."""
     release_faults: tuple[Fault, ...] = ()
     replies: tuple[Response | None, ...] = (Response(),)
     """The provider's replies, of which the last is repeated. The caller gives up at None and at a stalled body."""

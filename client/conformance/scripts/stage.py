@@ -197,7 +197,9 @@ class Stage(Play):
             asyncio.get_running_loop().call_later(SPELL_S, self._wire.change, "sound", "")
         await asyncio.gather(*[self._play(it, "after") for it in self._round.scripts])
         if self._name not in (DELEGATE, GATEWAY):
-            await self.take(steps.Close())
+            # It may give up a release whose answer was lost. Only the books tell whether one is missing.
+            await self._answer_in_time(self._drivers["a"].send("close"))
+            await self._drivers.pop("a").kill()
 
     def _url(self, script: Script, upstream: str) -> str:
         return (
@@ -240,8 +242,8 @@ class Stage(Play):
     def _begin(self, script: Script, call: Call, number: int) -> Begun:
         if not call.in_outage:
             faults: list[Fault] = ["late_answer"] if call.leaves == "unanswered" else [*call.ask_faults]
-            crowd = call.copies if call.copies > 1 else 0
-            self._wire.lanes[script.target, "ask"] = Lane(faults=faults, crowd=crowd)
+            crowd = call.copies * call.is_gathered
+            self._wire.lanes[script.target, "ask"] = Lane(faults=faults, denial=call.denial, crowd=crowd)
             self._wire.lanes[script.target, "release"] = Lane(faults=[] if call.runs_until else [*call.release_faults])
         visit = self._mock.visits[script.target] = Visit(list(call.replies), is_held=bool(call.runs_until))
         commands = [self._send(script, call, number, script.way) for _ in range(call.copies)]
@@ -254,6 +256,8 @@ class Stage(Play):
         }
         fields["labels"] = fields.get("labels", {}) | {"call": str(number)}
         command = call.command | {"call": fields, "provider": script.profile, "path": script.path}
+        if "webhook" in command:
+            command["webhook"] = self._nowhere + command["webhook"]
         if way == "route":
             command["urls"] = {it + script.suffix: self._url(script, it) + script.path for it in script.upstreams}
         else:
@@ -337,6 +341,7 @@ class Stage(Play):
         pauses = [b - a for a, b in pairwise(lane.begun_at)] if call.copies == len(call.replies) == 1 else []
         manners = {"impatient": lane.is_impatient and call.copies == 1, "claims_several_returns": lane.claims > 1}
         manners["pauses_briefly"] = not script.dead and min(pauses, default=SHORT_PAUSE_S) < SHORT_PAUSE_S
+        manners["a_crowd_asks_again"] = 1 < call.copies < lane.operations and not call.denial
         self._note(script, f"{path}/asking", manners)
 
     async def _note_releases(self, begun: Begun) -> None:

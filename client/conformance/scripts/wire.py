@@ -18,7 +18,7 @@ from runner import Json
 from runner.decisions import Decisions
 from runner.operations import Operation, Refusal, fields_of
 
-from .script import Fault
+from .script import Denial, Fault
 
 PAUSE_MS = 50
 # A client may hold some asks of a crowd back until the first are answered. This is below every client's timeout.
@@ -105,10 +105,13 @@ class Lane:
     """The operations of one kind for one target."""
 
     faults: list[Fault] = field(default_factory=list)
+    denial: Denial | None = None
     seen: dict[object, Json] = field(default_factory=dict)
     """An operation that was sent several times counts once, in its last form."""
     begun_at: list[float] = field(default_factory=list)
     """When each of those first came, in seconds of the monotonic clock."""
+    operations: int = 0
+    """With their repetitions."""
     paused_until: float = 0
     is_impatient: bool = False
     """An operation has come within the pause that a refusal for overload had named."""
@@ -164,9 +167,14 @@ class Wire(Decisions):
             lane = Lane() if (target, kind, key) in self._collected else self.lanes[target, kind]
             lane.begun_at += [] if key in lane.seen else [time.monotonic()]
             lane.seen[key] = message
+        lane.operations += 1
         lane.is_impatient |= time.monotonic() < lane.paused_until
         if self._state != "sound":
             super().take(operation)
+        elif lane.denial == "unchecked":
+            operation.refuse(Refusal("NO_QUORUM", PAUSE_MS, refusal=True))
+        elif lane.denial:
+            operation.refuse(Refusal(lane.denial, 0))
         elif lane.crowd and operation.content.startswith(b"POST "):
             # Only over HTTP/1.1, since a node ends a session whose operations change their order.
             _gather(lane, operation)

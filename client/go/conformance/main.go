@@ -31,6 +31,7 @@ type command struct {
 	LocalShare     float64           `json:"local_share"`
 	URL            string            `json:"url"`
 	URLs           map[string]string `json:"urls"`
+	Webhook        string            `json:"webhook"`
 	Body           string            `json:"body"`
 	Provider       string            `json:"provider"`
 	End            string            `json:"end"`
@@ -197,6 +198,10 @@ func (d *driver) sender(c *command, result answer) func(*weir.Grant) error {
 		}
 		defer response.Body.Close()
 		if _, err := io.Copy(io.Discard, response.Body); err != nil {
+			return err
+		}
+		if c.Webhook != "" {
+			_, err := d.provider.Get(c.Webhook)
 			return err
 		}
 		if c.End == "throw" {

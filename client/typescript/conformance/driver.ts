@@ -25,6 +25,7 @@ interface Command {
   call: Omit<Call, "costMax" | "deadlineMs"> & { cost_max?: Units; deadline_ms?: number };
   url: string;
   urls: Record<string, string>;
+  webhook?: string;
   body: string;
   provider?: string;
   end?: "settle" | "throw" | "not_sent" | "connection_failed";
@@ -98,13 +99,15 @@ async function get(url: string, grant: Grant, connected?: () => Promise<void>): 
   }
 }
 
-async function send(grant: Grant, { url, end, actual }: Command, connected?: () => Promise<void>): Promise<Answer> {
+async function send(grant: Grant, command: Command, connected?: () => Promise<void>): Promise<Answer> {
+  const { url, end, actual, webhook } = command;
   if (end === "not_sent" || end === "connection_failed") {
     if (end === "not_sent") grant.notSent();
     else grant.connectionFailed();
     return { result: "not_sent", ungated: grant.ungated, upstream: grant.upstream };
   }
   await get(url, grant, connected);
+  if (webhook) await fetch(webhook);
   const { ungated, upstream } = grant;
   const remaining = Object.fromEntries(grant.remaining.map((it) => [it.limit, it.remaining]));
   const answer = { result: "sent", ungated, upstream, remaining };
