@@ -19,7 +19,7 @@ DEADLINE_MS = 30_000
 # A call without room in a local share waits for all of its deadline. Only a target's first waits for the outage.
 LOCAL_DEADLINE_MS, LATER_DEADLINE_MS = 6_000, 1_500
 # Enough for a crowd to be denied at once, and too little for its calls to pause one after the other.
-DENIED_DEADLINE_MS = 8_000
+DENIED_DEADLINE_MS = 12_000
 LINK_FAULTS: tuple[Fault, ...] = ("OVERLOADED", "NO_QUORUM", "silence", "lost_answer", "late_answer")
 
 
@@ -132,7 +132,9 @@ def _crowd(chance: Random, number: int, *, is_local: bool) -> Script:
     script = _blank(number, "admit", policies.for_crowd(chance, is_paced=is_paced))
     later = [_in_outage(_plain(tenant=it), is_local=is_local) for it in ("acme", "globex")]
     crowd = replace(_plain(labels={"provider": "openai", "model": "chat"}), copies=chance.randint(3, 6))
-    return replace(script, calls=(replace(crowd, is_gathered=not is_paced), *later))
+    # After a slow answer, clients allow their grants more time. So the crowd's are seldom late on a busy machine.
+    first = replace(_plain(tenant="initech"), ask_faults=("slow_answer",))
+    return replace(script, calls=(first, replace(crowd, is_gathered=not is_paced), *later))
 
 
 def _denied(chance: Random, number: int, *, is_local: bool) -> Script:

@@ -234,7 +234,7 @@ KNOWN_FAULTS = (
         "A grant that replaces a late one passes for new room, so that an outage lets the tenant's calls through.",
         None,
         "",
-        lambda it: "call 1/asking/a_crowd_asks_again" in it.facts,
+        lambda it: any(path.endswith("/a_crowd_asks_again") for path in it.facts),
     ),
     Rule(
         "typescript_keeps_other_fields",

@@ -8,8 +8,9 @@ from runner.provider import Response
 
 Way = Literal["admit", "fetch", "route"]
 """The driver's command: the caller's own scope, a transport, or a loop that fails over."""
-Fault = Literal["OVERLOADED", "NO_QUORUM", "MALFORMED", "silence", "lost_answer", "late_answer"]
-"""The first three are refusals. A `late_answer` arrives when the client has repeated its operation."""
+Fault = Literal["OVERLOADED", "NO_QUORUM", "MALFORMED", "silence", "lost_answer", "late_answer", "slow_answer"]
+"""The first three are refusals. A `late_answer` arrives when the client has repeated its operation, and a
+`slow_answer` before its timeout."""
 Denial = Literal["UNAUTHENTICATED", "FORBIDDEN", "unchecked"]
 """How a node refuses a credential. With `unchecked` it says that it has no quorum to ask whether that is right."""
 Phase = Literal["before", "outage", "after"]

@@ -23,6 +23,8 @@ from .script import Denial, Fault
 PAUSE_MS = 50
 # A client may hold some asks of a crowd back until the first are answered. This is below every client's timeout.
 GATHER_S = 0.4
+# Above the time that clients first allow for a grant's way, and below their timeouts.
+SLOW_S = 0.3
 OUTCOMES = (None, "ok", "throttled", "failed", "not_sent")
 # Fields of admission.proto by their numbers, each with a name and a type. A dict is a map, and a list is repeated.
 Schema = dict[int, tuple[str, Any]]
@@ -200,6 +202,8 @@ def _strike(lane: Lane, operation: Operation) -> None:
             operation.intercept(lambda _: None)
         case "late_answer" if operation.intercept:
             operation.intercept(lambda deliver: lane.held.append(deliver))
+        case "slow_answer" if operation.intercept:
+            operation.intercept(lambda deliver: asyncio.get_running_loop().call_later(SLOW_S, deliver))
         case "OVERLOADED" | "NO_QUORUM" | "MALFORMED":
             lane.paused_until = time.monotonic() + PAUSE_MS / 1000 * (fault == "OVERLOADED")
             operation.refuse(Refusal(fault, PAUSE_MS))
