@@ -200,7 +200,7 @@ RULES = (
         "gateway_knows_who_caches",
         "A gateway lowers no estimate for cache markers that mean nothing to the model, since any caller can set them.",
         (GATEWAY,),
-        r"(ask|report|early) \d/cost/",
+        r"(ask|report|early) \d/cost/|books/(used/tokens|ledger/.*/estimated_pico_usd)",
         lambda it: (
             it.script.profile == "openai" and any("cache_control" in call.command["body"] for call in it.calls.values())
         ),
