@@ -237,13 +237,6 @@ KNOWN_FAULTS = (
         lambda it: any(path.endswith("/a_crowd_asks_again") for path in it.facts),
     ),
     Rule(
-        "typescript_keeps_other_fields",
-        "Of a usage with too many fields it keeps those that come first, and the others those that sort first.",
-        ("typescript",),
-        r"(release|report) \d/response/usage|books/(used/tokens|ledger)",
-        lambda it: it.has_reply(lambda reply: bool(reply and "kind_64_tokens" in reply.body)),
-    ),
-    Rule(
         "malformed_release_is_given_up",
         "Unless it was kept, Rust's core does not send it again without its result, so its grant stays open.",
         (*ON_RUST, DELEGATE),

@@ -28,8 +28,9 @@ export function merge(known: Json, later: Json): void {
 }
 
 function mergeFields(known: Json, later: Json, tellsAll: boolean): void {
-  for (const [name, value] of Object.entries(later)) {
-    const before = known[name];
+  // Of too many fields, all clients keep those that sort first.
+  for (const name of Object.keys(later).toSorted()) {
+    const [before, value] = [known[name], later[name]];
     const isTold = tellsAll || value !== 0;
     if (isObject(before) && isObject(value)) mergeFields(before, value, tellsAll);
     else if (before === undefined ? Object.keys(known).length < USAGE_FIELDS_MAX : isTold) known[name] = value;
