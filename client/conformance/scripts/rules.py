@@ -212,17 +212,17 @@ RULES = (
         "release|report|books",
         _has_webhook,
     ),
-)
-
-# These are not by design. Each goes when its implementation is mended.
-KNOWN_FAULTS = (
     Rule(
-        "upstream_is_blamed_for_a_webhook",
-        "They take any error of the network in a routed call's scope for a missing response, which its breaker counts.",
+        "any_network_error_is_a_missing_answer",
+        "Plain fetch names no URL, and a provider's may be unknown. So as released they tell the upstream's breaker.",
         ("typescript", "go"),
         r"(release|report) \d/(outcome|response/(status|partial))",
         lambda it: bool(it.script.upstreams) and _has_webhook(it),
     ),
+)
+
+# These are not by design. Each goes when its implementation is mended.
+KNOWN_FAULTS = (
     Rule(
         "delegate_has_its_own_weights",
         "In an outage it draws by its own reading of the caps, and not by the weights that nodes give to clients.",
