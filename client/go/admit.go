@@ -127,6 +127,7 @@ type attempt struct {
 	late         *Grant // the last of them, until an ask is sure to have undone it
 	failure      error  // the last reason for no answer
 	shortSince   time.Time
+	grantedAt    time.Time // of the ask that got the first grant since the last deferral
 }
 
 // decision has exactly one of its fields.
@@ -325,7 +326,9 @@ func (a *attempt) granted(reply wire.Reply, answer *wire.Admitted, sentAt time.T
 	if a.isRouted() {
 		call = call.At(answer.Upstream)
 	}
-	c.spent.Admitted(call, answer.Charged, sentAt)
+	// A grant that replaces a late one shows no new room.
+	a.grantedAt = cmp.Or(a.grantedAt, sentAt)
+	c.spent.Admitted(call, answer.Charged, a.grantedAt)
 	return reply, a.grantOf(call, answer, sent)
 }
 
@@ -368,7 +371,7 @@ func (a *attempt) declined(reply wire.Reply) decision {
 		a.isSettled = true
 		return decision{err: errorOf(reply)}
 	}
-	a.isPlaced = true
+	a.isPlaced, a.grantedAt = true, time.Time{}
 	if !heldUntil.IsZero() {
 		a.place.HeldUntil = heldUntil.UnixMilli()
 	}

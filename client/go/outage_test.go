@@ -251,6 +251,32 @@ func TestASpentLimitStaysSpent(t *testing.T) {
 	same(t, fails(t, <-r.admitLater(ctx, r.call(one)), ErrDeadline).Limit, "own")
 }
 
+func TestAGrantThatReplacesALateOneReopensNoLimit(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, roomy, Options{UngatedAfter: soon})
+	var asks atomic.Int32
+	r.inject(func(w http.ResponseWriter, request *http.Request, node http.Handler) {
+		if request.URL.Path != "/v1/admit" {
+			node.ServeHTTP(w, request)
+			return
+		}
+		switch asks.Add(1) {
+		case 1:
+			// Another call is rejected while this grant, which any delay makes late, is on its way.
+			<-r.admitLater(t.Context(), r.call(one))
+			io.WriteString(w, `{"grant": "late", "send_within_ms": 0.001}`)
+		case 2:
+			problem(w, 429, `"reason": "QUEUE_FULL", "limit": "own", "earliest_in_ms": 3600000, "own_limit": {"each": "tenant"}`)
+		default:
+			node.ServeHTTP(w, request)
+		}
+	})
+	r.admit(r.call(one)).Settle(nil)
+	same(t, r.Stats().LateAnswers > 0, true)
+	r.cutOff()
+	same(t, fails(t, <-r.admitLater(t.Context(), r.call(one)), ErrQueueFull).Limit, "own")
+}
+
 func TestOnlySilenceIsAnOutage(t *testing.T) {
 	t.Parallel()
 	for _, it := range []struct {

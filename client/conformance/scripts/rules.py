@@ -232,7 +232,7 @@ KNOWN_FAULTS = (
     Rule(
         "replaced_grant_reopens_a_spent_limit",
         "A grant that replaces a late one passes for new room, so that an outage lets the tenant's calls through.",
-        None,
+        (*ON_RUST, DELEGATE),
         "",
         lambda it: any(path.endswith("/a_crowd_asks_again") for path in it.facts),
     ),

@@ -99,6 +99,24 @@ test("the answer to an ask that an outage has overtaken ends the outage", async 
   await until(async () => !(await isUngated()), "the end of the outage");
 });
 
+test("a grant that replaces a late one reopens no spent limit", async (t) => {
+  const full = { status: 429, reason: "QUEUE_FULL", limit: "own", earliest_in_ms: 3_600_000, own_limit: {} };
+  const probe = imitated(t, { release: { status: "applied" } }, { ungatedAfterMs: 200 });
+  const { fault } = probe;
+  const isRejected = () => assert.rejects(probe.weir.admit(CALL), { reason: "queue_full", limit: "own" });
+  probe.fault = async (request, pass) => {
+    const asks = probe.bodies("admit").length;
+    if ((request.path !== "/v1/admit" || asks > 3) && fault) return fault(request, pass);
+    if (asks > 1) return asks === 2 ? Response.json(full, full) : Response.json(GRANT);
+    await isRejected();
+    await sleep(5);
+    return Response.json({ ...GRANT, send_within_ms: 1 });
+  };
+  await probe.weir.run(CALL, () => undefined);
+  assert.equal(probe.weir.stats().late, 1);
+  await isRejected();
+});
+
 test("what an outage needs", () => {
   // Each event has a node or a time, and then its own time in seconds. A star says that the outage has begun.
   // A probe that is "old" was answered without recent evidence.

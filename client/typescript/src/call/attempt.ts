@@ -52,6 +52,8 @@ export class Attempt {
   readonly #trail: Trail;
   #heldUntil: number;
   #lateGrant: string | undefined;
+  /** The time of the ask that got the first grant since the last deferral. One that replaces it shows no new room. */
+  #grantedAt: number | undefined;
   #windowMs = 0;
   /** True once the cluster has deferred the call. */
   #isPlaced = false;
@@ -235,7 +237,7 @@ export class Attempt {
       throw error;
     }
     context.stats.deferred++;
-    this.#isPlaced = true;
+    [this.#isPlaced, this.#grantedAt] = [true, undefined];
     this.#inARow = { failures: 0, untrusted: 0, lates: 0, stales: 0 };
     const [earliestInMs, place] = [numberOf(body.earliest_in_ms), numberOf(body.place)];
     return { cause: "limit", retryInMs: error.retryInMs ?? 0, earliestInMs, place, limit: error.limit };
@@ -263,7 +265,8 @@ export class Attempt {
       this.#refund(granted.grant);
       throw cannotRoute();
     }
-    outages.spent.admitted(chosen ? pinned(this.call, chosen) : this.call, askedAt, granted.charged);
+    this.#grantedAt ??= askedAt;
+    outages.spent.admitted(chosen ? pinned(this.call, chosen) : this.call, this.#grantedAt, granted.charged);
     outages.decided(this.call);
     const lateMs = granted.lateMs();
     window.note(lateMs);
