@@ -219,6 +219,12 @@ RULES = (
         r"(release|report) \d/(outcome|response/(status|partial))",
         lambda it: bool(it.script.upstreams) and _has_webhook(it),
     ),
+    Rule(
+        "late_grants_in_a_crowd",
+        "Whether a grant comes too late, so that its call asks again, depends on the machine. What follows must not.",
+        None,
+        "asking/a_crowd_asks_again",
+    ),
 )
 
 # These are not by design. Each goes when its implementation is mended.
