@@ -227,50 +227,10 @@ RULES = (
     ),
 )
 
-# These are not by design. Each goes when its implementation is mended.
-KNOWN_FAULTS = (
-    Rule(
-        "delegate_has_its_own_weights",
-        "In an outage it draws by its own reading of the caps, and not by the weights that nodes give to clients.",
-        (DELEGATE,),
-        "told/drawn",
-    ),
-    Rule(
-        "replaced_grant_reopens_a_spent_limit",
-        "A grant that replaces a late one passes for new room, so that an outage lets the tenant's calls through.",
-        (*ON_RUST, DELEGATE),
-        "",
-        lambda it: any(path.endswith("/a_crowd_asks_again") for path in it.facts),
-    ),
-    Rule(
-        "malformed_release_is_given_up",
-        "Unless it was kept, Rust's core does not send it again without its result, so its grant stays open.",
-        (*ON_RUST, DELEGATE),
-        "",
-        lambda it: any("MALFORMED" in call.release_faults for call in it.script.calls),
-    ),
-    Rule(
-        "failover_after_an_error_event",
-        "If the first event of a stream is an error, Rust's client does not try another upstream.",
-        ("rust",),
-        "",
-        lambda it: (
-            it.script.way == "route" and it.has_reply(lambda reply: bool(reply and reply.body.startswith("event: err")))
-        ),
-    ),
-    Rule(
-        "python_does_not_say_that_its_caller_left",
-        "It releases a cancelled request as failed, without the response by which a node bills the time that it ran.",
-        ("python",),
-        r"(release|report) \d/response/(status|error|partial)",
-        lambda it: it.has_reply(lambda reply: not reply),
-    ),
-)
-
 
 def is_exempt(name: str, script: Script, facts: Facts, path: str) -> bool:
     calls = dict(enumerate(script.calls, 1))
     if found := re.match(r"call (\d+)/(.*)", path):
         calls, path = {int(found[1]): calls[int(found[1])]}, found[2]
-    rules = (it for it in RULES + KNOWN_FAULTS if name in (it.implementations or [name]) and re.match(it.paths, path))
+    rules = (it for it in RULES if name in (it.implementations or [name]) and re.match(it.paths, path))
     return any(it.when(Case(script, calls, facts)) for it in rules)
