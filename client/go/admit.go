@@ -323,12 +323,11 @@ func (a *attempt) granted(reply wire.Reply, answer *wire.Admitted, sentAt time.T
 		a.grantOf(call, answer, sent).Release(Result{Outcome: OutcomeNotSent})
 		return cannotRoute(), nil
 	}
-	// A grant that replaces a late one shows no new room.
-	a.grantedAt = cmp.Or(a.grantedAt, sentAt)
 	if a.isRouted() {
-		c.spent.Admitted(outage.Counted(call, a.routing), answer.Charged, a.grantedAt)
 		call = call.At(answer.Upstream)
 	}
+	// A grant that replaces a late one shows no new room.
+	a.grantedAt = cmp.Or(a.grantedAt, sentAt)
 	c.spent.Admitted(call, answer.Charged, a.grantedAt)
 	return reply, a.grantOf(call, answer, sent)
 }
@@ -366,7 +365,8 @@ func (a *attempt) declined(reply wire.Reply) decision {
 		return decision{err: errorOf(reply)}
 	}
 	a.hasDecision()
-	heldUntil := a.client.spent.Declined(outage.Counted(&a.call, a.routing), problem, time.Now())
+	counted := outage.CountedIn(problem.Limit, &a.call, a.routing, a.client.shares.Target(a.call.Target))
+	heldUntil := a.client.spent.Declined(counted, problem, time.Now())
 	if problem.Reason != "DEFERRED" {
 		a.isSettled = true
 		return decision{err: errorOf(reply)}

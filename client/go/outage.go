@@ -40,22 +40,24 @@ func (a *attempt) byMode(since time.Time) decision {
 	if last, ok := c.refusals.Get([2]string{a.call.Target, a.call.Tenant}); ok && now.Sub(last.at) < refusalStands {
 		return decision{err: denied(last.err)}
 	}
-	if hold, isHeld := c.spent.Holds(outage.Counted(&a.call, a.routing), a.place.heldUntil(), now); isHeld {
-		return a.held(hold, hold.Until.Sub(now))
-	}
-	if c.options.Mode == ModeClosed {
-		return decision{err: unavailable("the cluster does not answer, and the mode is closed", a.failure)}
-	}
 	target := c.shares.Target(a.call.Target)
 	// The upstreams that the call avoids come last, for when all others are ruled out.
 	groups := outage.Candidates(&a.call, a.routing, target)
 	groups = append(groups, outage.Candidates(&a.call, wire.Routing{Upstreams: a.routing.Upstreams}, target)...)
+	// A spent account holds its calls even if no known upstream serves them.
+	holdable := groups
+	if len(groups) == 0 {
+		holdable = outage.Candidates(&a.call, a.routing, nil)
+	}
+	if hold, isHeld := a.dropHeld(holdable, now); isHeld {
+		return a.held(hold, hold.Until.Sub(now))
+	}
 	if len(groups) == 0 {
 		const detail = "the cluster does not answer, and none of the call's upstreams serves it by the last known policy"
 		return decision{err: unavailable(detail, a.failure)}
 	}
-	if hold, isHeld := a.dropHeld(groups, now); isHeld {
-		return a.held(hold, hold.Until.Sub(now))
+	if c.options.Mode == ModeClosed {
+		return decision{err: unavailable("the cluster does not answer, and the mode is closed", a.failure)}
 	}
 	// A call spills over only if a spent limit or a cap of 0 rules out each upstream of a group.
 	for _, group := range groups {

@@ -6,14 +6,13 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strings"
 
 	"weir.invalid/weir/internal/wire"
 )
 
 // preferred returns those that pass the test, or all if none does.
-func preferred[T any](all []T, isGood func(T) bool) []T {
-	if good := slices.DeleteFunc(slices.Clone(all), func(it T) bool { return !isGood(it) }); len(good) > 0 {
+func preferred(all []*wire.Call, isGood func(*wire.Call) bool) []*wire.Call {
+	if good := slices.DeleteFunc(slices.Clone(all), func(it *wire.Call) bool { return !isGood(it) }); len(good) > 0 {
 		return good
 	}
 	return all
@@ -54,18 +53,21 @@ func Candidates(call *wire.Call, routing wire.Routing, target *wire.Target) (gro
 	return groups
 }
 
-// Counted returns the call as spent limits tell it from others. No answer says at which upstream a routed call is kept out. So
-// unless it has only one left, it shares its holds with the calls that have the same choice, model and priority.
-func Counted(call *wire.Call, routing wire.Routing) *wire.Call {
-	if len(routing.Upstreams) == 0 {
-		return call
+// CountedIn returns the call at each upstream where this limit may have held it. A deferral names no upstream.
+func CountedIn(limit string, call *wire.Call, routing wire.Routing, target *wire.Target) []*wire.Call {
+	if len(routing.Upstreams) > 0 && target != nil {
+		counted := slices.Concat(Candidates(call, routing, target)...)
+		for _, it := range target.Policy.ScopedLimits {
+			if it.Name == limit {
+				counted = slices.DeleteFunc(counted, func(at *wire.Call) bool { return !selects(it.Only, at, &target.Policy) })
+			}
+		}
+		// If there is none, the policy has changed since it was read.
+		if len(counted) > 0 {
+			return counted
+		}
 	}
-	choice := preferred(routing.Upstreams, func(name string) bool { return !slices.Contains(routing.Avoid, name) })
-	if len(choice) > 1 {
-		choice = slices.Concat(choice, []string{call.Labels["model"], call.Priority})
-	}
-	// No name has a control character.
-	return call.At(strings.Join(choice, "\n"))
+	return slices.Concat(Candidates(call, routing, nil)...)
 }
 
 // Ordered returns some of a group of the call's candidates, beginning with its home. If it has none, the random number from 0

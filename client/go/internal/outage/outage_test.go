@@ -102,7 +102,7 @@ func TestWhatASpentLimitHolds(t *testing.T) {
 		`"reason": "QUEUE_FULL", "earliest_in_ms": 50000, "own_limit": {"room_in_ms": 1000}`: "50! 50! 50! 50!",
 	} {
 		spent := NewSpent()
-		spent.Declined(calls[0], from[wire.Problem](t, "{"+answer+"}"), at(0))
+		spent.Declined(calls[:1], from[wire.Problem](t, "{"+answer+"}"), at(0))
 		var got []string
 		for _, call := range calls {
 			hold, _ := spent.Holds(call, time.Time{}, at(0))
@@ -120,7 +120,7 @@ func TestWhatASpentLimitHolds(t *testing.T) {
 func TestOnlyALaterGrantThatIsCountedReopensAnAccount(t *testing.T) {
 	spent := NewSpent()
 	answer := `{"earliest_in_ms": 100000, "own_limit": {"each": "tenant", "dimension": "micro_usd"}}`
-	spent.Declined(callOf("a", "1", "m", 1), from[wire.Problem](t, answer), at(5))
+	spent.Declined([]*wire.Call{callOf("a", "1", "m", 1)}, from[wire.Problem](t, answer), at(5))
 	for _, it := range []struct {
 		askedAt float64
 		price   int64

@@ -85,8 +85,10 @@ func (s *Spent) eachAccount(call *wire.Call, visit func(key uint64, known accoun
 	}
 }
 
-// Declined notes a deferral or a rejection. It returns until when that holds the call, or the zero time.
-func (s *Spent) Declined(call *wire.Call, answer *wire.Problem, now time.Time) time.Time {
+// Declined notes a deferral or a rejection. It returns until when that holds the call, or the zero time. counted has
+// the call as the limit counts it, at least once: a routed one for each upstream that the answer may be about.
+func (s *Spent) Declined(counted []*wire.Call, answer *wire.Problem, now time.Time) time.Time {
+	call := counted[0]
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	own := answer.OwnLimit
@@ -118,13 +120,15 @@ func (s *Spent) Declined(call *wire.Call, answer *wire.Problem, now time.Time) t
 		waits[1] = wait / time.Duration(*answer.Place+1)
 	}
 	of := scope{answer.Limit, own.Each, own.Only}
-	for at, key := range s.accountKeys(call, of) {
-		hold := Hold{cause, now.Add(waits[at]), rejects, isClosed}
-		if known, ok := s.accounts.Get(key); ok && now.Before(known.Until) && !known.IsClosed {
-			// Calls that have a place are still deferred when the queue is full.
-			hold.Until, hold.Rejects = later(hold.Until, known.Until), rejects || known.Rejects
+	for _, call := range counted {
+		for at, key := range s.accountKeys(call, of) {
+			hold := Hold{cause, now.Add(waits[at]), rejects, isClosed}
+			if known, ok := s.accounts.Get(key); ok && now.Before(known.Until) && !known.IsClosed {
+				// Calls that have a place are still deferred when the queue is full.
+				hold.Until, hold.Rejects = later(hold.Until, known.Until), rejects || known.Rejects
+			}
+			s.accounts.Put(key, account{hold, own.Dimension, now})
 		}
-		s.accounts.Put(key, account{hold, own.Dimension, now})
 	}
 	scopes, _ := s.scopes.Get(call.Target)
 	scopes = append(slices.DeleteFunc(scopes, func(known scope) bool { return known.limit == of.limit }), of)

@@ -9,7 +9,6 @@ import {
   POLL_MS,
   WINDOW_MAX_MS,
 } from "../limits.js";
-import { counted } from "../outage/draw.js";
 import type { Ungated } from "../outage/index.js";
 import { isSame } from "../outage/target.js";
 import { remainingOf, type Remaining } from "../quota.js";
@@ -229,7 +228,7 @@ export class Attempt {
     if (error.reason === "stale" && this.#inARow.stales++ === 0) return { cause: "unanswered", retryInMs: 0 };
     if (error instanceof RejectedError) {
       this.#trail.decided("declined");
-      const heldMs = outages.spent.learn(counted(this.call), body, error);
+      const heldMs = outages.spent.learn(this.call, body, error, outages.countedIn(this.call, error.limit));
       this.#heldUntil = heldMs > 0 ? Date.now() + heldMs : 0;
       outages.decided(this.call);
     }
@@ -267,8 +266,7 @@ export class Attempt {
       throw cannotRoute();
     }
     this.#grantedAt ??= askedAt;
-    outages.spent.admitted(counted(this.call), this.#grantedAt, granted.charged);
-    if (chosen) outages.spent.admitted(pinned(this.call, chosen), this.#grantedAt, granted.charged);
+    outages.spent.admitted(chosen ? pinned(this.call, chosen) : this.call, this.#grantedAt, granted.charged);
     outages.decided(this.call);
     const lateMs = granted.lateMs();
     window.note(lateMs);

@@ -32,17 +32,6 @@ export function candidatesOf(call: Named, target: Target | undefined): Named[][]
   return spills.map((us) => left.filter((it) => it.spillUs === us).map((it) => it.call));
 }
 
-/**
- * The call as spent limits tell it from others. No answer says at which upstream a routed call is kept out. So unless it
- * has only one left, it shares its holds with the calls that have the same choice, model and priority.
- */
-export function counted(call: Named): Named {
-  if (!call.upstreams) return call;
-  const choice = preferred([...new Set(call.upstreams)].sort(), (it) => !call.avoid?.includes(it));
-  // No name has a control character.
-  return pinned(call, (choice.length > 1 ? [...choice, labelOf(call, "model"), call.priority] : choice).join("\n"));
-}
-
 /** Some of a group of the call's candidates, beginning with its home, or with a random one if it has none. */
 export function ordered(call: Named, group: readonly Named[], target: Target | undefined): readonly Named[] {
   const [first] = group;

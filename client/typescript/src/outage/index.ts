@@ -17,12 +17,12 @@ import { BACKOFF_MAX_MS, HELD_RETRY_MS, TARGETS_MAX } from "../limits.js";
 import { Recent } from "../util/index.js";
 import { jittered, now } from "../util/time.js";
 import { Breaker } from "./breaker.js";
-import { candidatesOf, counted, ordered } from "./draw.js";
+import { candidatesOf, ordered } from "./draw.js";
 import { Policies } from "./policies.js";
 import { Prober } from "./prober.js";
 import { Reports } from "./reports.js";
 import { Spent, type Hold } from "./spent.js";
-import { labelOf } from "./target.js";
+import { labelOf, selects } from "./target.js";
 
 /** A call that goes out without a decision. */
 export interface Ungated extends UngatedCall {
@@ -115,6 +115,18 @@ export class Outages {
     if (mode === "local" || (mode === "open" && upstreams)) void this.policies.read(target);
   }
 
+  /** The call at each upstream where this limit may have held it. A deferral names no upstream. */
+  countedIn(call: Named, limit: string | undefined): Named[] {
+    if (!call.upstreams) return [call];
+    const target = this.policies.targetOf(call.target);
+    const only = target?.policy.scoped_limits?.find((it) => it.name === limit)?.only;
+    const counted = candidatesOf(call, target)
+      .flat()
+      .filter((it) => selects(only, it, target?.policy ?? {}));
+    // If there is none, the policy has changed since it was read.
+    return counted.length > 0 ? counted : candidatesOf(call, undefined).flat();
+  }
+
   /** Decides a call in an outage. `heldUntil` is by the wall clock. */
   decide(call: Named, trail: Trail, heldUntil: number, deadlineAt: number): Ungated | Wait {
     const { mode } = this.#parts.context.settings;
@@ -122,12 +134,12 @@ export class Outages {
     const refusal = breaker?.refusal(at);
     if (refusal) throw new DeniedError(refusal.reason, refusal.message, { cause: refusal.cause });
     const [since, ticketUntil] = [breaker?.since ?? at, heldUntil > 0 ? at + heldUntil - Date.now() : 0];
-    const hold = this.spent.hold(counted(call), ticketUntil);
-    if (hold) return this.#held(hold, at, deadlineAt);
     // The upstreams that the call avoids come last, for when all others are ruled out.
     const groups = [call, { ...call, avoid: [] }].flatMap((it) => candidatesOf(it, target));
     const shares = mode === "local" ? this.policies.shareOf(call.target) : undefined;
-    const holds = new Map(groups.flat().map((it) => [it, this.spent.hold(it, 0)]));
+    // A spent account holds its calls even if no known upstream serves them.
+    const holdable = groups.length > 0 ? groups : candidatesOf(call, undefined);
+    const holds = new Map(holdable.flat().map((it) => [it, this.spent.hold(it, ticketUntil)]));
     // A call spills over only if a spent limit or a cap of 0 rules out each upstream of a group.
     for (const group of groups) {
       const [free, waitsMs] = [group.filter((it) => !holds.get(it)), new Array<number>()];
@@ -142,7 +154,7 @@ export class Outages {
     const [mildest] = held.sort(
       (a, b) => Number(Boolean(a.rejection)) - Number(Boolean(b.rejection)) || a.until - b.until,
     );
-    if (mildest && held.length === holds.size && mode !== "closed") return this.#held(mildest, at, deadlineAt);
+    if (mildest && held.length === holds.size) return this.#held(mildest, at, deadlineAt);
     let why = mode === "local" ? ", and this client knows of no share for the call" : "";
     if (groups.length === 0) why = ", and none of the call's upstreams serves it by the last known policy";
     const message = `no node decides for ${JSON.stringify(call.target)}${why}: ${breaker?.error?.message ?? ""}`;

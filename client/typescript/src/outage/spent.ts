@@ -48,8 +48,11 @@ export class Spent {
   /** By target and limit. */
   readonly #extents = new Recent<Recent<Extent>>(TARGETS_MAX);
 
-  /** Notes a deferral or a rejection. Returns how long it holds the call. */
-  learn(call: Named, answer: Json, error: WeirError): number {
+  /**
+   * Notes a deferral or a rejection. Returns how long it holds the call. `counted` has the call as the limit counts it:
+   * a routed one once for each upstream that the answer may be about.
+   */
+  learn(call: Named, answer: Json, error: WeirError, counted: readonly Named[] = [call]): number {
     const { reason, limit = "", spent, credit, restored } = error;
     const shown = answer.own_limit;
     // Reservations end with their calls, and show nothing about the time of an outage.
@@ -69,7 +72,7 @@ export class Spent {
     this.#extents.set(call.target, extents.set(limit, extent));
     // The queue is fair, so other tenants would not wait for all that is ahead of this call.
     const othersMs = roomInMs !== undefined && !rejection ? roomInMs : waitMs / ((numberOf(answer.place) ?? 0) + 1);
-    for (const [index, key] of accountsOf(call, limit, extent).entries()) {
+    for (const [index, key] of counted.flatMap((it) => [...accountsOf(it, limit, extent).entries()])) {
       const known = this.#accounts.get(key);
       const standing = known && at < known.until && known.rejection !== "never_fits" ? known : undefined;
       this.#accounts.set(key, {
