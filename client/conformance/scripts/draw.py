@@ -19,7 +19,7 @@ DEADLINE_MS = 30_000
 # A call without room in a local share waits for all of its deadline. Only a target's first waits for the outage.
 LOCAL_DEADLINE_MS, LATER_DEADLINE_MS = 6_000, 1_500
 # Enough for a crowd to be denied at once, and too little for its calls to pause one after the other.
-DENIED_DEADLINE_MS = 12_000
+DENIED_DEADLINE_MS = 8_000
 LINK_FAULTS: tuple[Fault, ...] = ("OVERLOADED", "NO_QUORUM", "silence", "lost_answer", "late_answer")
 
 

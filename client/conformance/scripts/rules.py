@@ -209,7 +209,7 @@ RULES = (
         "python_reads_any_failed_connection",
         "A socket, urllib and aiohttp name no URL, so as released it refunds any scope that such an error leaves.",
         ("python",),
-        "release|report|books",
+        "release|report|books/(used|ledger)",
         _has_webhook,
     ),
     Rule(
