@@ -67,6 +67,8 @@ pub(super) struct Admitting<'a> {
     /// The time that the node needs for itself in the reply window, if a grant has shown that the usual one is too short.
     own_delay: Duration,
     late_grants: u32,
+    /// True if the last ask was granted, or its outcome is unknown.
+    may_have_grant: bool,
     pause: Duration,
     retry: Retry,
     /// Since when the request has waited for a decision in vain.
@@ -185,6 +187,7 @@ impl<'a> Admitting<'a> {
             answer_by: call.answer_by,
             own_delay: Duration::ZERO,
             late_grants: 0,
+            may_have_grant: false,
             pause: ASK_PAUSE_MIN,
             retry: Retry::No,
             undecided_since: None,
@@ -305,6 +308,7 @@ impl<'a> Admitting<'a> {
             self.poll.is_some() || self.answer_by.is_some() || !self.identity.is_named();
         let context = self.delegate.context(self.caller, self.patience(now));
         self.asked_at = Some(now);
+        let is_repeated = std::mem::replace(&mut self.may_have_grant, true);
         let decided = self.delegate.handler.admit_here(&context, ask.into()).await;
         self.asked_at = None;
         let response = admit::write(decided?);
@@ -314,8 +318,9 @@ impl<'a> Admitting<'a> {
         );
         let decision = response.decision.ok_or_else(|| internal("no decision"))?;
         let (outages, holder) = (&self.delegate.outages, self.caller.holder());
-        // A grant that replaces a late one shows nothing about the room for other calls.
-        if self.late_grants == 0 || !matches!(decision, Decision::Admitted(_)) {
+        self.may_have_grant = matches!(decision, Decision::Admitted(_));
+        // A grant that may only repeat or replace an earlier one shows nothing about the room for other calls.
+        if !(is_repeated && self.may_have_grant) {
             outages.learn(holder, &self.terms, &decision, now);
         }
         Ok(decision)

@@ -16,7 +16,7 @@ use weir_admission::lean::Tree as _;
 use weir_admission::{
     Amounts, DimensionName, EnforcedBy, Health, HomeCandidate, LabelName, LabelValue, Labels,
     LeftOut, Micros, Policy, PriorityName, ProviderAccount, Refusal, ScopedKind, ScopedLimit,
-    ShardId, Stamp, State, TargetName, TenantName, Upstream, UpstreamUse, home_among,
+    Stamp, State, TargetName, TenantName, Upstream, UpstreamUse, home_among,
 };
 use weir_proto::error::WireError;
 use weir_proto::spelling::composed;
@@ -104,10 +104,10 @@ impl LastKnown {
             return Some(view.clone());
         }
         views.retain(|_, view| is_fresh(view));
-        let whole = state.view(target, now)?;
+        let whole = state.borrowed_view(target, now)?;
         let view = Arc::new(View {
             at: Instant::now(),
-            weights: weights::of(&convert::target::write(&whole, ShardId(0))),
+            weights: convert::target::write_weights(&whole),
             accounts: whole.provider_accounts,
             upstreams: whole.upstreams,
         });

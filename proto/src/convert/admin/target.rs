@@ -199,6 +199,22 @@ pub fn write(view: &TargetView, ShardId(shard): ShardId) -> v1::Target {
     }
 }
 
+/// The [weights](crate::weights) of a target's upstreams. It copies only the parts of the policy that they depend on.
+pub fn write_weights(view: &TargetView<&weir_admission::Policy>) -> Vec<v1::UpstreamWeight> {
+    let policy = weir_admission::Policy {
+        upstreams: view.policy.upstreams.clone(),
+        provider_limits: view.policy.provider_limits.clone(),
+        ..Default::default()
+    };
+    let accounts = view.provider_accounts.iter();
+    crate::weights::of(&v1::Target {
+        policy: Some(policy::write(&policy)),
+        provider_accounts: accounts.map(super::providers::write).collect(),
+        upstreams: view.upstreams.iter().map(upstreams::write_use).collect(),
+        ..v1::Target::default()
+    })
+}
+
 fn write_wait(wait: &ReportedWait) -> v1::ReportedWait {
     v1::ReportedWait {
         principal: wait.principal.to_string(),
