@@ -266,10 +266,10 @@ impl Grants {
         let is_sampled = match end.outcome {
             Outcome::NotSent => false,
             Outcome::Throttled { .. } => true,
-            Outcome::Ok | Outcome::Failed => match (&end.response, &live.sample) {
-                (None, Some((_, Some(_)))) => false,
-                (Some(_), _) | (None, None | Some((_, None))) => true,
-            },
+            Outcome::Ok | Outcome::Failed => {
+                let is_answered = end.response.as_ref().is_some_and(|it| it.status > 0);
+                is_answered || !matches!(live.sample, Some((_, Some(_))))
+            }
         };
         if is_sampled {
             live.sample = Some((end.outcome, end.response));

@@ -107,7 +107,8 @@ impl Shared {
     /// must not keep the call's slots taken. False after any other `failure`, if there is nothing to leave out, and for the step of
     /// a prepaid grant, which needs its sums.
     ///
-    /// A cluster before feature level 5 may only insist on an outcome, so it first gets the use as this client reads it.
+    /// A cluster before feature level 5 may only insist on an outcome, so it first gets the use as this client reads it. So does
+    /// any cluster if the caller has stated a use, which may be valid.
     pub(crate) fn amend(
         &self,
         release: &mut ReleaseRequest,
@@ -123,7 +124,7 @@ impl Shared {
                 let read = release_of(local::outcome(&response), BTreeMap::new(), None);
                 (release.outcome, release.retry_after_us) = (read.outcome, read.retry_after_us);
             }
-            if !self.bills_calls() {
+            if !self.bills_calls() || !release.actual.is_empty() {
                 local::add_usage(&response, charged, &mut release.actual);
                 return true;
             }
