@@ -38,7 +38,7 @@ pub(crate) struct BackgroundJob {
 
 pub(crate) enum BackgroundJobKind {
     /// With the grant's charge, which is needed to [amend](Shared::amend) it.
-    Release(ReleaseRequest, Charged),
+    Release(Box<ReleaseRequest>, Charged),
     Cancel(CancelRequest),
     /// Sent only once: the next ask undoes the grant anyway.
     CancelOnce(CancelRequest),

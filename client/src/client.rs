@@ -328,7 +328,7 @@ impl Owner {
     pub(crate) fn release_later(&self, target: TargetName, request: ReleaseRequest, again: bool) {
         self.queue_job(
             target,
-            BackgroundJobKind::Release(request, Charged::default()),
+            BackgroundJobKind::Release(Box::new(request), Charged::default()),
             again,
         );
     }

@@ -29,7 +29,7 @@ impl Shared {
         }
         let release = KeptRelease {
             target: job.target.clone(),
-            request: request.clone(),
+            request: ReleaseRequest::clone(request),
             ended_at: job.queued_at,
         };
         let shard = self.shard_of(&job.target);

@@ -353,7 +353,7 @@ impl Drop for Guard {
             let _valid = self.end_single(Outcome::Failed, BTreeMap::new(), None);
         }
         if let Some(request) = self.0.release.take() {
-            let kind = BackgroundJobKind::Release(*request, std::mem::take(&mut self.0.charged));
+            let kind = BackgroundJobKind::Release(request, std::mem::take(&mut self.0.charged));
             self.0
                 .owner
                 .queue_job(self.0.target.clone(), kind, self.0.was_sent);
