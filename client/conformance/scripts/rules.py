@@ -206,6 +206,16 @@ RULES = (
         ),
     ),
     Rule(
+        "bare_release_is_not_repeated",
+        "If a refused release has nothing to leave out, Rust's core expects the same refusal, and gives it up.",
+        ("rust", "python"),
+        "release|books",
+        lambda it: any(
+            "MALFORMED" in call.release_faults and "end" in call.command and "actual" not in call.command
+            for call in it.script.calls
+        ),
+    ),
+    Rule(
         "python_reads_any_failed_connection",
         "A socket, urllib and aiohttp name no URL, so as released it refunds any scope that such an error leaves.",
         ("python",),
