@@ -29,7 +29,9 @@ def patient(weir: Cluster) -> sync.Client:
 
 
 def test_a_transport_changes_no_request_and_tells_a_call_that_can_never_fit(weir: Cluster, provider: Provider) -> None:
-    target, url = target_of(weir, FOR_AN_SDK), f"{provider.url}/v1/chat/completions"
+    limit = 'name = "budget", each = "tenant", kind = "fixed", cap = "$5", per = "month", estimate = "reserve"'
+    without_overdraft = FOR_AN_SDK.replace('budget = "$5/month"', f"limit = [{{ {limit}, queue_max = 0 }}]")
+    target, url = target_of(weir, without_overdraft), f"{provider.url}/v1/chat/completions"
     body = b'{ "model" : "gpt-5", "stream" : true, "messages" : [] }'
     with patient(weir) as client, http.client(client, target, tenant="acme") as gated:
         assert gated.post(url, content=body, headers={"content-type": "application/json"}).status_code == 200
@@ -39,6 +41,17 @@ def test_a_transport_changes_no_request_and_tells_a_call_that_can_never_fit(weir
     assert isinstance(refusal, Rejected)
     assert (refused.status_code, refusal.limit, refusal.retry_in) == (429, "budget", None)
     assert provider.requests == [("/v1/chat/completions", body)]
+
+
+def test_a_spent_budget_tells_a_gated_sdk_when_it_resets(weir: Cluster, provider: Provider) -> None:
+    target, url = target_of(weir, FOR_AN_SDK), f"{provider.url}/v1/chat/completions"
+    with patient(weir) as client, http.client(client, target, tenant="acme") as gated:
+        client.update_tenant(target, "acme", caps={"budget": "$0.000001"})
+        last, refused = (gated.post(url, json=CHAT) for _ in range(2))
+    refusal = http.refusal_of(refused)
+    assert isinstance(refusal, Rejected)
+    assert (last.status_code, refused.status_code, refusal.limit) == (200, 429, "budget")
+    assert 0 < (refusal.retry_in or 0) <= 31 * 86_400
 
 
 def test_a_fifth_call_waits_and_one_without_requests_counts_only_in_the_budget(weir: Cluster) -> None:

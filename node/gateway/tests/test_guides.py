@@ -68,12 +68,10 @@ def test_each_spent_limit_is_402_with_its_name_until_it_is_raised(rig: Rig) -> N
     assert outcome("bob") == (200, None)
 
 
-def test_a_call_without_a_maximum_reserves_4096_tokens_and_waits_for_running_calls(rig: Rig) -> None:
-    # 4,096 tokens of output cost $0.04096.
+def test_a_call_without_a_maximum_may_overdraw_a_budget_only_alone(rig: Rig) -> None:
+    # It reserves 128,000 tokens of output, which cost $1.28.
     request = call("gateway", "responses")
-    rig.weir.text_of("tenant", "gateway", rig.tenant, "--cap", "budget=$0.0409")
-    assert "budget" in refused(rig.send(request), 400)
-    rig.weir.text_of("tenant", "gateway", rig.tenant, "--cap", "budget=$0.0415")
+    rig.weir.text_of("tenant", "gateway", rig.tenant, "--cap", "budget=$1.27")
     first, sent = rig.hold(request)
     second = rig.open(request)
     rig.gateway.expect_metric("waiting_calls", 1)
