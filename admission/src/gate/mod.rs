@@ -173,7 +173,7 @@ impl Target {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn planner(&self) -> Planner<'_> {
         Planner {
             rules: self.rules,
@@ -189,7 +189,8 @@ impl Target {
         }
     }
 
-    #[inline]
+    // A view that is built by a call is copied whole, though most users read only a field or two.
+    #[inline(always)]
     pub(crate) fn timing(&self) -> Timing<'_> {
         self.planner().timing()
     }

@@ -12,6 +12,7 @@ use crate::{Admitted, Deferred, EnforcedBy, Extent, GrantId, Micros};
 
 impl Timing<'_> {
     /// The reply window for a caller that wants this one; `None` for the policy's.
+    #[inline]
     pub(crate) fn own_window(&self, wanted: Micros) -> Option<Micros> {
         (wanted > 0 && self.rules.has_own_reply_windows())
             .then(|| wanted.min(self.reply_window_max()))

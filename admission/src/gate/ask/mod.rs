@@ -105,12 +105,17 @@ impl Target {
         if let Some(scoped) = ask.scoped {
             return self.decide_scoped(now, id, ask, scoped);
         }
-        if let Some(never) = self.planner().never_fits(now, ask) {
+        let planner = self.planner();
+        if let Some(never) = planner.never_fits(now, ask) {
             self.drop_ticket(now, ask.id.key);
             return Err(never);
         }
+        let claim = planner.claim(ask);
+        if !claim.waited {
+            planner.check_room(ask.member)?;
+        }
         let priority_tag = (ask.deadline).and_then(|_| self.fair_queue.tag_of(ask.member.rank));
-        let claim = self.enqueue(now, ask)?;
+        self.enqueue(now, ask, &claim);
         let earliest_start = self.timing().earliest_start(now, ask, &claim);
         // Only now, so that the earliest start is the one that a wake or a dry run has seen.
         if claim.waited
@@ -142,11 +147,9 @@ impl Target {
         }
     }
 
-    /// The claim of a call, which gets a place if it has none and the queue has room.
-    fn enqueue(&mut self, now: Time, ask: &Ask<'_>) -> Result<Claim, Rejected> {
-        let claim = self.planner().claim(ask);
+    /// Gives a call the place of its claim, if it has none yet.
+    fn enqueue(&mut self, now: Time, ask: &Ask<'_>, claim: &Claim) {
         if !claim.waited {
-            self.planner().check_room(ask.member)?;
             self.fair_queue.take_place(
                 ask.member,
                 claim.place,
@@ -157,7 +160,6 @@ impl Target {
         }
         self.fair_queue
             .note_ask(now, ask.member.rank, &claim.charge.of_one());
-        Ok(claim)
     }
 
     /// Takes the call out of the queue, charges it, and records its grant.
@@ -173,11 +175,11 @@ impl Target {
         debits: Option<Box<Debits>>,
     ) -> Admitted {
         self.set_state(now, ask.id.key, AdmissionState::Granted(id));
-        self.charge(start, &claim.charge);
-        let is_by_end = self.planner().passing() != Passing::Never;
+        let passing = self.planner().passing();
+        self.charge(start, &claim.charge, passing);
         self.fair_queue.serve(
             ask.member,
-            (claim.place, is_by_end),
+            (claim.place, passing != Passing::Never),
             claim.share,
             self.rules,
         );
@@ -213,14 +215,14 @@ impl Target {
 
     /// Counts a granted start against the limits.
     #[inline(always)]
-    fn charge(&mut self, start: Start, charge: &Charge) {
+    fn charge(&mut self, start: Start, charge: &Charge, passing: Passing) {
         self.traffic.record_grant(start.at, &charge.of_one());
         let pace = Pace {
             largest: self.traffic.largest(),
             busy: self.timing().busy(),
             rules: self.rules,
             spacing: Spacing::of(self.rules),
-            passing: self.planner().passing(),
+            passing,
         };
         self.meters.charge(start, charge, pace);
     }
@@ -251,17 +253,19 @@ impl Target {
 
 impl Planner<'_> {
     /// The rejection of a call that one of its limits can never admit, or that a confined caller may not make.
-    #[inline]
+    #[inline(always)]
     pub(super) fn never_fits(&self, now: Time, ask: &Ask<'_>) -> Option<Rejected> {
-        let of_accounts = || {
-            let route = &ask.scoped?.route;
+        if let Some(never) = self.meters.never_fits(&ask.bounds, self.version) {
+            return Some(never);
+        }
+        if let Some(Scoped { route, .. }) = ask.scoped {
             let caller = route.caller(self.policy, ask.member.tenant);
-            (self.accounts).never_fits(now, (caller, route), &ask.bounds, self.version)
-        };
-        let never = self.meters.never_fits(&ask.bounds, self.version);
-        never
-            .or_else(of_accounts)
-            .or_else(|| self.exceeds_half(now, ask, ask.confined_cost?))
+            let never = (self.accounts).never_fits(now, (caller, route), &ask.bounds, self.version);
+            if never.is_some() {
+                return never;
+            }
+        }
+        self.exceeds_half(now, ask, ask.confined_cost?)
     }
 
     /// The answer to a dry run.
@@ -378,6 +382,7 @@ impl Planner<'_> {
     }
 
     /// Checks that neither a tenant nor the target has too many tickets for one more.
+    #[inline]
     pub(super) fn check_room(&self, member: Member<'_>) -> Result<(), Rejected> {
         let own = self.fair_queue.tenant(member.queue);
         let tenant = own.map_or(0, TenantQueue::tickets) >= TICKETS_PER_TENANT_MAX;

@@ -25,7 +25,7 @@ pub(crate) enum Passing {
 impl Passing {
     /// Only the calls of a provider's models differ so much in size that they need this.
     pub(crate) fn of(rules: Rules, policy: &Policy, has_several_tenants: bool) -> Passing {
-        match rules.confines_pauses() && policy.provider.is_some() {
+        match policy.provider.is_some() && rules.confines_pauses() {
             false => Passing::Never,
             true if has_several_tenants => Passing::PausesWithRoom,
             true => Passing::Pauses,
