@@ -134,7 +134,7 @@ async fn keep_time(shared: Arc<Shared>) {
         tokio::select! {
             biased;
             Some(_) = checks.join_next() => {}
-            () = shared.shard_table.timer_moved() => {}
+            () = shared.shard_table.timer_moved.notified() => {}
             () = sleep_until(next_at.unwrap_or_else(Instant::now)), if next_at.is_some() => {}
         }
     }
@@ -249,7 +249,7 @@ impl Background {
         let Some(jobs) = self.jobs.get_mut(&shard) else {
             return;
         };
-        if let Some(narrowings) = self.shared.shard_table.narrowings(shard)
+        if let Some(narrowings) = (self.shared.shard_table).with(shard, |it| it.window.narrowings())
             && narrowings != jobs.narrowings
         {
             (jobs.window, jobs.narrowings) = (Some(1), narrowings);

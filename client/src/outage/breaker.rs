@@ -19,26 +19,32 @@ pub(crate) struct Breaker {
     /// Asks that were sent before this do not count as unanswered.
     shortage_until: Option<Instant>,
     /// The time of the last answer, or of the latest evidence of a quorum.
-    heard_at: Instant,
+    pub(crate) heard_at: Instant,
     /// When a node has last dropped an ask whose time was over.
-    expired_at: Option<Instant>,
+    pub(crate) expired_at: Option<Instant>,
 }
 
 #[derive(Debug)]
 enum State {
     Answering,
-    Silent {
-        since: Instant,
-        /// When an ask was last found unanswered.
-        last: Instant,
-        confirmed_at: Option<Instant>,
-    },
-    Out {
-        since: Instant,
-        began_at: Instant,
-        probes_answered: u32,
-        ungated: u64,
-    },
+    Silent(Silence),
+    Out(Outage),
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Silence {
+    since: Instant,
+    /// When an ask was last found unanswered.
+    last: Instant,
+    confirmed_at: Option<Instant>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Outage {
+    since: Instant,
+    began_at: Instant,
+    probes_answered: u32,
+    ungated: u64,
 }
 
 /// Whether a call asks the shard, or is decided by the mode.
@@ -77,75 +83,55 @@ impl Breaker {
     pub(crate) fn verdict(&mut self, now: Instant) -> Verdict {
         self.last_call_at = now;
         match self.state {
-            State::Answering | State::Silent { .. } => Verdict::Ask,
-            State::Out { since, .. } => Verdict::UseMode { since },
+            State::Answering | State::Silent(_) => Verdict::Ask,
+            State::Out(Outage { since, .. }) => Verdict::UseMode { since },
         }
     }
 
     /// Records that an ask sent at `asked_at` went unanswered.
     pub(crate) fn missed(&mut self, asked_at: Instant, now: Instant, ungated_after: Duration) {
-        if self.shortage_until.is_some_and(|until| asked_at < until) {
+        if self.is_out() || self.shortage_until.is_some_and(|until| asked_at < until) {
             return;
         }
-        let (since, confirmed_at) = match self.state {
-            State::Silent {
-                since,
-                last,
-                confirmed_at,
-            } if asked_at < last + PROBE_IDLE => (since.min(asked_at), confirmed_at),
-            State::Answering | State::Silent { .. } => (asked_at, None),
-            State::Out { .. } => return,
-        };
+        let lasting = self.silence().filter(|it| asked_at < it.last + PROBE_IDLE);
+        let since = lasting.map_or(asked_at, |it| it.since.min(asked_at));
         let since = since.max(self.heard_at);
         let holds = |at: &Instant| now < (since + ungated_after).max(*at) + CONFIRMED_FOR;
-        self.state = State::Silent {
+        self.state = State::Silent(Silence {
             since,
             last: now,
-            confirmed_at: confirmed_at.filter(holds),
-        };
+            confirmed_at: lasting.and_then(|it| it.confirmed_at).filter(holds),
+        });
     }
 
     /// Begins an outage if the silence is long enough and confirmed, and then returns since when it has lasted. With an
     /// `ungated_after` of zero there is no time for a check.
     pub(crate) fn open_if_due(&mut self, now: Instant, ungated_after: Duration) -> Option<Instant> {
-        let State::Silent {
-            since,
-            confirmed_at,
-            ..
-        } = self.state
-        else {
-            return None;
-        };
+        let (since, confirmed_at) = self.silence().map(|it| (it.since, it.confirmed_at))?;
         if now < since + ungated_after || (confirmed_at.is_none() && !ungated_after.is_zero()) {
             return None;
         }
-        self.state = State::Out {
+        self.state = State::Out(Outage {
             since,
             began_at: now,
             probes_answered: 0,
             ungated: 0,
-        };
+        });
         Some(since)
     }
 
     /// Since when the shard is silent, if calls need it and no check has confirmed that.
     pub(crate) fn unconfirmed_since(&self, now: Instant) -> Option<Instant> {
-        match self.state {
-            State::Silent {
-                since,
-                last,
-                confirmed_at: None,
-            } if now < last + PROBE_IDLE => Some(since),
-            State::Answering | State::Silent { .. } | State::Out { .. } => None,
-        }
+        let silence = self.silence().filter(|it| it.confirmed_at.is_none())?;
+        (now < silence.last + PROBE_IDLE).then_some(silence.since)
     }
 
     /// The time after which a check looks for evidence, and for how long from then.
     pub(crate) fn to_check(&self, ungated_after: Duration) -> Option<(Instant, Duration)> {
         match self.state {
             State::Answering => None,
-            State::Silent { since, .. } => Some((since, ungated_after)),
-            State::Out { began_at, .. } => Some((began_at.max(self.heard_at), Duration::ZERO)),
+            State::Silent(it) => Some((it.since, ungated_after)),
+            State::Out(it) => Some((it.began_at.max(self.heard_at), Duration::ZERO)),
         }
     }
 
@@ -156,10 +142,10 @@ impl Breaker {
 
     /// Records that a check has found no evidence after `since`.
     pub(crate) fn confirm(&mut self, since: Instant, now: Instant) {
-        if let State::Silent { confirmed_at, .. } = &mut self.state
+        if let State::Silent(silence) = &mut self.state
             && self.heard_at <= since
         {
-            *confirmed_at = Some(now);
+            silence.confirmed_at = Some(now);
         }
     }
 
@@ -172,19 +158,11 @@ impl Breaker {
         now: Instant,
     ) -> Option<EndedOutage> {
         self.heard_at = self.heard_at.max(at);
-        match self.state {
-            State::Silent { last, .. } if last <= at && !calls_wait => {
-                self.state = State::Answering
-            }
-            State::Silent { since, last, .. } if since < at => {
-                self.state = State::Silent {
-                    since: at,
-                    last,
-                    confirmed_at: None,
-                };
-            }
-            State::Out { .. } if now < at + RECENT => return self.answered(now),
-            State::Answering | State::Silent { .. } | State::Out { .. } => {}
+        match &mut self.state {
+            State::Silent(it) if it.last <= at && !calls_wait => self.state = State::Answering,
+            State::Silent(it) if it.since < at => (it.since, it.confirmed_at) = (at, None),
+            State::Out(_) if now < at + RECENT => return self.answered(now),
+            State::Answering | State::Silent(_) | State::Out(_) => {}
         }
         None
     }
@@ -192,31 +170,22 @@ impl Breaker {
     /// Records that a node has dropped an ask whose time was over. Only a new check can tell what that means.
     pub(crate) fn expired(&mut self, now: Instant) {
         self.expired_at = Some(now);
-        if let State::Silent { confirmed_at, .. } = &mut self.state {
-            *confirmed_at = None;
+        if let State::Silent(silence) = &mut self.state {
+            silence.confirmed_at = None;
         }
-    }
-
-    /// The time of the last answer, or of the latest evidence of a quorum.
-    pub(crate) fn heard_at(&self) -> Instant {
-        self.heard_at
-    }
-
-    pub(crate) fn expired_at(&self) -> Option<Instant> {
-        self.expired_at
     }
 
     /// True if an ask was found unanswered a moment ago.
     pub(crate) fn has_just_missed(&self, now: Instant) -> bool {
-        matches!(self.state, State::Silent { last, .. } if now < last + RECENT)
+        self.silence().is_some_and(|it| now < it.last + RECENT)
     }
 
     /// Records an answer to a real request, which ends an outage.
     pub(crate) fn answered(&mut self, now: Instant) -> Option<EndedOutage> {
         self.heard_at = now;
         match std::mem::replace(&mut self.state, State::Answering) {
-            State::Answering | State::Silent { .. } => None,
-            State::Out { since, ungated, .. } => Some(EndedOutage {
+            State::Answering | State::Silent(_) => None,
+            State::Out(Outage { since, ungated, .. }) => Some(EndedOutage {
                 lasted: now.saturating_duration_since(since),
                 ungated,
             }),
@@ -232,12 +201,9 @@ impl Breaker {
 
     /// Records an answered probe. Several in a row end an outage.
     pub(crate) fn probe_answered(&mut self, now: Instant) -> Option<EndedOutage> {
-        if let State::Out {
-            probes_answered, ..
-        } = &mut self.state
-        {
-            *probes_answered += 1;
-            if *probes_answered >= PROBES_TO_CLOSE {
+        if let State::Out(outage) = &mut self.state {
+            outage.probes_answered += 1;
+            if outage.probes_answered >= PROBES_TO_CLOSE {
                 return self.answered(now);
             }
         }
@@ -246,26 +212,27 @@ impl Breaker {
 
     /// Records an unanswered probe.
     pub(crate) fn probe_missed(&mut self) {
-        if let State::Out {
-            probes_answered, ..
-        } = &mut self.state
-        {
-            *probes_answered = 0;
+        if let State::Out(outage) = &mut self.state {
+            outage.probes_answered = 0;
         }
     }
 
     /// Counts a call let through without a decision.
     pub(crate) fn let_through(&mut self) {
-        if let State::Out { ungated, .. } = &mut self.state {
-            *ungated += 1;
+        if let State::Out(outage) = &mut self.state {
+            outage.ungated += 1;
         }
     }
 
     /// Since when asks have gone unanswered, while that is no outage yet.
     pub(crate) fn silent_since(&self) -> Option<Instant> {
+        Some(self.silence()?.since)
+    }
+
+    fn silence(&self) -> Option<Silence> {
         match self.state {
-            State::Silent { since, .. } => Some(since),
-            State::Answering | State::Out { .. } => None,
+            State::Silent(silence) => Some(silence),
+            State::Answering | State::Out(_) => None,
         }
     }
 
@@ -276,17 +243,13 @@ impl Breaker {
 
     /// True while the shard is out.
     pub(crate) fn is_out(&self) -> bool {
-        matches!(self.state, State::Out { .. })
+        matches!(self.state, State::Out(_))
     }
 
     /// Forgets an outage if no call has needed the shard for a while, so that probing can stop. The next call
     /// asks again, as if the shard had answered.
     pub(crate) fn forget_if_idle(&mut self, now: Instant) -> Option<EndedOutage> {
-        if self.is_out() && self.is_idle(now) {
-            self.answered(now)
-        } else {
-            None
-        }
+        (self.is_out() && self.is_idle(now)).then(|| self.answered(now))?
     }
 
     /// True if no call has needed the shard for a while.

@@ -81,9 +81,11 @@ pub(crate) async fn check(shared: Arc<Shared>, check: Check) -> Finding {
     if let Some(at) = shared.crowd_wait_ends_at() {
         sleep_until(at).await;
     }
+    let (shard, since) = (check.shard, check.since);
     let mut run = Run::new(shared, check, Instant::now());
     loop {
-        if !run.shared.shard_table.needs(&run.check, Instant::now()) {
+        if !(run.shared.shard_table).with(shard, |it| it.breaker.is_unheard(since, Instant::now()))
+        {
             return Finding::Obsolete;
         }
         let wake_at = run.send_due(Instant::now());

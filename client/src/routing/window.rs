@@ -57,11 +57,11 @@ pub(crate) struct Window<W> {
     size: Option<usize>,
     /// Set while asks find no leader or get no answer.
     search: Option<Search>,
-    pauses: Pauses,
+    pub(crate) pauses: Pauses,
     /// How many pauses there were since the last decision.
     pauses_in_a_row: u32,
     /// True if the shard was overloaded or slow since the window was last open.
-    is_strained: bool,
+    pub(crate) is_strained: bool,
     /// True if a branch may decide some asks while others go unanswered, so that those must not hold them up.
     has_branches: bool,
     /// The window does not open before this.
@@ -106,14 +106,6 @@ impl<W> Window<W> {
 
     pub(crate) fn is_searching(&self) -> bool {
         self.search.is_some()
-    }
-
-    pub(crate) fn is_strained(&self) -> bool {
-        self.is_strained
-    }
-
-    pub(crate) fn pauses(&self) -> Pauses {
-        self.pauses
     }
 
     /// How often the window was narrowed; `None` while it is open.
@@ -175,14 +167,9 @@ impl<W> Window<W> {
         self.pause(standing, now + with_jitter(pause, jitter), now)
     }
 
-    /// Lets no new call ask before `until`, and holds back others of this `standing` too. Returns that time, unless a longer pause lasts already.
-    pub(crate) fn pause(
-        &mut self,
-        standing: Standing,
-        until: Instant,
-        now: Instant,
-    ) -> Option<Instant> {
-        let of_placed = (standing == Standing::Placed).then(|| until.min(now + PLACED_PAUSE_MAX));
+    /// Lets no new call ask before `until`, and holds back others `of` this standing too. Returns that time, unless a longer pause lasts already.
+    pub(crate) fn pause(&mut self, of: Standing, until: Instant, now: Instant) -> Option<Instant> {
+        let of_placed = (of == Standing::Placed).then(|| until.min(now + PLACED_PAUSE_MAX));
         let longer = Pauses {
             of_placed: self.pauses.of_placed.max(of_placed),
             of_new: self.pauses.of_new.max(Some(until)),

@@ -83,7 +83,7 @@ impl Shared {
         loop {
             let shard = self.shard_at(destination);
             if counted_for.replace(shard) != Some(shard) && !again {
-                self.shard_table.count_try(shard);
+                self.shard_table.with(shard, |it| it.budget.earn());
             }
             let remaining = until.saturating_duration_since(Instant::now());
             let timeout = self.stretched(try_timeout, shard).saturating_mul(factor);

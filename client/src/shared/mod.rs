@@ -239,8 +239,8 @@ impl Shared {
     pub(crate) fn overload_stats(&self) -> OverloadStats {
         let counts = *lock(&self.overload_counts);
         OverloadStats {
-            parked: self.shard_table.waiting(),
-            found_live: self.shard_table.found_live(),
+            parked: self.shard_table.sum(|it| it.window.waiting() as u64),
+            found_live: self.shard_table.sum(|it| it.found_live),
             ..counts
         }
     }
@@ -251,7 +251,7 @@ impl Shared {
         let reports_pending = lock(&self.ungated).len() as u64;
         Stats {
             admitted: counts.admitted + self.prepaid_calls.load(Ordering::Relaxed),
-            outages: self.shard_table.outages(),
+            outages: self.shard_table.sum(|it| it.outages),
             shards_out: self.shard_table.out_count(),
             reports_pending,
             releases_pending: self.jobs_pending.load(Ordering::Relaxed),

@@ -66,12 +66,8 @@ impl AttemptDriver {
         let (_, timeout) = self.begin_try(decision, outlook);
         if let Err(failure) = Box::pin(self.owner.shared.learn_routes(timeout)).await {
             if failure.cause == Cause::Overloaded {
-                (self.owner.shared.shard_table).refused(
-                    None,
-                    Standing::New,
-                    failure.retry_in,
-                    Instant::now(),
-                );
+                let shard_table = &self.owner.shared.shard_table;
+                shard_table.refused(None, Standing::New, failure.retry_in, Instant::now());
             }
             return Step::Failed(failure);
         }
@@ -86,7 +82,7 @@ impl AttemptDriver {
     fn begin_try(&self, decision: &mut DecisionState, outlook: &Outlook) -> (Duration, Duration) {
         let (shared, shard) = (&self.owner.shared, decision.shard);
         if decision.counted_for.replace(shard) != Some(shard) && self.next_try == NextTry::New {
-            shared.shard_table.count_try(shard);
+            shared.shard_table.with(shard, |it| it.budget.earn());
         }
         let window = outlook.forecast.window.max(self.window_min);
         let mut needed = outlook.forecast.per_try.max(window);

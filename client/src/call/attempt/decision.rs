@@ -10,7 +10,7 @@ use crate::call::answer::Origin;
 use crate::limits::BACKOFF_MIN;
 use crate::lock::lock;
 use crate::outage::breaker::Verdict;
-use crate::routing::shard_table::{Outlook, ShardKey};
+use crate::routing::shard_table::{Outlook, ShardKey, ShardRecord};
 use crate::transport::failure::{Cause, Failure};
 use crate::transport::retry::{Next, Purpose, RetryState};
 use crate::{Answer, Error};
@@ -172,7 +172,8 @@ impl AttemptDriver {
             }
             // A full node says nothing about the shard: this neither begins nor ends a silence.
             Cause::Full
-                if shared.shard_table.is_silent(shard) && self.missed(shard, asked_at, now) =>
+                if (shared.shard_table).with(shard, |it| it.breaker.silent_since().is_some())
+                    && self.missed(shard, asked_at, now) =>
             {
                 return true;
             }
@@ -227,19 +228,14 @@ impl AttemptDriver {
         if !pause.is_zero() {
             decision.end_turn();
         }
-        if decision.retries.costs(&failure) && !self.may_retry(shard, now) {
+        let may_retry = |it: &mut ShardRecord| !it.backoff.is_backing_off(now) && it.budget.spend();
+        if decision.retries.costs(&failure) && !shared.shard_table.with(shard, may_retry) {
             lock(&shared.counts).retries_withheld += 1;
             return Step::Done(self.give_up(shard, decision));
         }
         lock(&shared.counts).retries += 1;
         tokio::time::sleep(pause).await;
         Step::Ask
-    }
-
-    /// True if a try that may have left work at the node may be retried in this decision.
-    fn may_retry(&self, shard: ShardKey, now: Instant) -> bool {
-        let shard_table = &self.owner.shared.shard_table;
-        !shard_table.is_backing_off(shard, now) && shard_table.spend_retry(shard)
     }
 
     /// `at`, or the deadline if that comes first.

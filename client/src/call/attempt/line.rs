@@ -20,7 +20,8 @@ pub(super) struct Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.shared.shard_table.leave_line(self.shard, self.rank);
+        let shard_table = &self.shared.shard_table;
+        shard_table.update(self.shard, Instant::now(), |it| it.window.leave(self.rank));
     }
 }
 

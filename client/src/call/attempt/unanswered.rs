@@ -37,7 +37,7 @@ impl AttemptDriver {
             return Ok(self.back_off(shard, origin, Duration::ZERO));
         };
         if failure.cause != Cause::CutShort && failure.is_wasted() {
-            shared.shard_table.wasted(shard, decision.started_at, now);
+            (shared.shard_table).with(shard, |it| it.backoff.wasted(decision.started_at, now));
         }
         let named = failure.retry_in.unwrap_or_default();
         match &failure.cause {
@@ -82,7 +82,8 @@ impl AttemptDriver {
                 if let Some(since) = decision.silent_since {
                     self.missed(shard, since, now);
                 }
-                if let Verdict::UseMode { since } = shared.shard_table.verdict(shard, now) {
+                let verdict = shared.shard_table.with(shard, |it| it.breaker.verdict(now));
+                if let Verdict::UseMode { since } = verdict {
                     return self.decide_by_mode(shard, since);
                 }
                 Ok(self.back_off(shard, Origin::NoAnswer, Duration::ZERO))
@@ -118,11 +119,8 @@ impl AttemptDriver {
         at_most: Duration,
     ) -> Answer {
         let now = Instant::now();
-        let paused_for = self
-            .owner
-            .shared
-            .shard_table
-            .paused_for(shard, self.standing(), now);
+        let pauses = (self.owner.shared.shard_table).with(shard, |it| it.window.pauses);
+        let paused_for = pauses.end_for(self.standing(), now).unwrap_or(now) - now;
         let at_least = at_least.max(paused_for).min(RETRY_IN_MAX);
         self.local_pause = Some(LocalPause {
             shard,
@@ -156,7 +154,8 @@ impl AttemptDriver {
         let earliest = now.checked_sub(answer_within.max(shared.options.patience()));
         let since = earliest.map_or(since, |earliest| since.max(earliest));
         if !self.owner.has_background() {
-            shared.shard_table.confirm_unchecked(shard, now);
+            // Nothing can make a liveness check.
+            (shared.shard_table).with(shard, |it| it.breaker.confirm(now, now));
         }
         let out = (shared.shard_table).missed(shard, since, now, || self.call.ask());
         if out {

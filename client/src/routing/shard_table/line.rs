@@ -5,13 +5,12 @@ use crate::lock::lock;
 use crate::outage::liveness::Check;
 use crate::routing::window::{Rank, Standing};
 use std::time::Duration;
-use tokio::sync::futures::Notified;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 impl ShardTable {
     /// Changes a record, and acts on what follows from that.
-    pub(super) fn update<T>(
+    pub(crate) fn update<T>(
         &self,
         key: ShardKey,
         now: Instant,
@@ -40,8 +39,8 @@ impl ShardTable {
     /// Does what has become due by the clock. Returns the liveness checks to make, and when to call this again.
     pub(crate) fn tick(&self, now: Instant) -> (Vec<Check>, Option<Instant>) {
         let (mut checks, mut timers) = (Vec::new(), Vec::new());
-        for (key, record) in lock(&self.shards).iter_mut() {
-            checks.extend(self.due_check(*key, record, now));
+        for record in lock(&self.shards).iter_mut().flatten() {
+            checks.extend(self.due_check(record, now));
             // The caller sets the timer anyway, and needs no notification.
             record.timer_at = Some(now);
             self.advance(record, now);
@@ -49,11 +48,6 @@ impl ShardTable {
             timers.extend(record.timer_at);
         }
         (checks, timers.into_iter().min())
-    }
-
-    /// Resolves when [`ShardTable::tick`] has to be called sooner than it said.
-    pub(crate) fn timer_moved(&self) -> Notified<'_> {
-        self.timer_moved.notified()
     }
 
     /// Puts a call in line. The channel tells it when it may ask, and is closed instead if an outage begins.
@@ -72,11 +66,6 @@ impl ShardTable {
             rank
         });
         (rank, turn)
-    }
-
-    /// Takes a call out of the line, or frees its slot.
-    pub(crate) fn leave_line(&self, key: ShardKey, rank: Rank) {
-        self.update(key, Instant::now(), |record| record.window.leave(rank));
     }
 
     /// Records that the shard has no leader, or that no node answers for it. No call asks before `next_at`.
@@ -101,32 +90,5 @@ impl ShardTable {
         self.update(key, now, |record| {
             record.window.refused(standing, named, jitter, now)
         })
-    }
-
-    /// Lets no new call ask before `until`, and holds back others of this `standing` too.
-    pub(crate) fn pause_asks(
-        &self,
-        key: ShardKey,
-        standing: Standing,
-        until: Instant,
-        now: Instant,
-    ) {
-        self.update(key, now, |record| record.window.pause(standing, until, now));
-    }
-
-    /// The rest of the shard's pause for overload for such a call, or zero.
-    pub(crate) fn paused_for(&self, key: ShardKey, standing: Standing, now: Instant) -> Duration {
-        let until = self.with(key, |record| record.window.pauses().end_for(standing, now));
-        until.map_or(Duration::ZERO, |until| until - now)
-    }
-
-    /// How often the shard's window was narrowed; `None` while it is open.
-    pub(crate) fn narrowings(&self, key: ShardKey) -> Option<u64> {
-        self.with(key, |record| record.window.narrowings())
-    }
-
-    /// The calls that wait in line, over all shards.
-    pub(crate) fn waiting(&self) -> u64 {
-        self.sum(|record| record.window.waiting() as u64)
     }
 }

@@ -6,14 +6,13 @@
 
 mod line;
 mod outage;
-mod records;
 mod silence;
 
 pub(crate) use self::outage::{Probe, ProbeResult};
-use self::records::Records;
 use crate::clock::is_due;
 use crate::limits::{
     LATE_WARNING_EVERY, LOCAL_RETRY_MAX, LOCAL_RETRY_MIN, OUTAGE_NEAR, RESUMED_PER_ANSWER,
+    SHARDS_MAX,
 };
 use crate::lock::lock;
 use crate::outage::breaker::{Breaker, EndedOutage, Verdict};
@@ -44,20 +43,24 @@ pub(crate) struct ShardTable {
     has_region: bool,
     rng: Arc<ClientRng>,
     created_at: Instant,
-    shards: Mutex<Records>,
+    /// The records, in order of their keys. Every call looks up its record several times, so a look-up is only an index.
+    shards: Mutex<Vec<Option<Box<ShardRecord>>>>,
     outage_began: Notify,
-    timer_moved: Notify,
+    /// Notified when [`ShardTable::tick`] has to be called sooner than it said.
+    pub(crate) timer_moved: Notify,
 }
 
-struct ShardRecord {
+/// What is known of one shard. A change that may let a call ask, or make a check due, needs [`ShardTable::update`].
+pub(crate) struct ShardRecord {
+    key: ShardKey,
     latency: Latency,
-    breaker: Breaker,
-    budget: Budget,
-    backoff: ShardBackoff,
+    pub(crate) breaker: Breaker,
+    pub(crate) budget: Budget,
+    pub(crate) backoff: ShardBackoff,
     /// Callers in a pause chosen by the client, and how usable answers resume them.
     paused: usize,
     resume: Arc<Notify>,
-    window: Window<oneshot::Sender<()>>,
+    pub(crate) window: Window<oneshot::Sender<()>>,
     /// When the table's timer looks at this record next.
     timer_at: Option<Instant>,
     /// How long after the beginning of this silence its liveness is checked.
@@ -79,9 +82,9 @@ struct ShardRecord {
     shortage_warned_at: Option<Instant>,
     slow_warned_at: Option<Instant>,
     dropped_warned: bool,
-    outages: u64,
+    pub(crate) outages: u64,
     /// Liveness checks that have found evidence of a quorum.
-    found_live: u64,
+    pub(crate) found_live: u64,
 }
 
 /// See [`ShardTable::outlook`].
@@ -99,22 +102,18 @@ pub(crate) struct Outlook {
 }
 
 /// Counts a caller as paused until dropped.
-struct PausedCaller<'a> {
-    table: &'a ShardTable,
-    key: ShardKey,
-}
+struct PausedCaller<'a>(&'a ShardTable, ShardKey);
 
 impl Drop for PausedCaller<'_> {
     fn drop(&mut self) {
-        self.table.with(self.key, |record| {
-            record.paused = record.paused.saturating_sub(1)
-        });
+        (self.0).with(self.1, |it| it.paused = it.paused.saturating_sub(1));
     }
 }
 
 impl ShardRecord {
-    fn new(latency: Latency, has_region: bool, now: Instant) -> ShardRecord {
+    fn new(key: ShardKey, latency: Latency, has_region: bool, now: Instant) -> ShardRecord {
         ShardRecord {
+            key,
             latency,
             breaker: Breaker::new(now),
             budget: Budget::new(),
@@ -160,24 +159,29 @@ impl ShardRecord {
         due_at.into_iter().flatten().min()
     }
 
-    fn ended(&mut self, key: ShardKey, ended: Option<EndedOutage>, now: Instant) {
+    fn ended(&mut self, ended: Option<EndedOutage>, now: Instant) {
         let Some(ended) = ended else { return };
         self.window.resume(now);
         self.dropped_warned = false;
         self.resume_some();
         tracing::info!(
             target: LOG,
-            shard = shard_number(key),
+            shard = self.number(),
             lasted_ms = ended.lasted.as_millis(),
             ungated = ended.ungated,
             "the cluster answers again"
         );
     }
+
+    /// The shard in log messages: -1 is the cluster as a whole.
+    fn number(&self) -> i64 {
+        self.key.map_or(-1, |shard| i64::from(shard.0))
+    }
 }
 
-/// The shard in log messages: -1 is the cluster as a whole.
-fn shard_number(key: ShardKey) -> i64 {
-    key.map_or(-1, |shard| i64::from(shard.0))
+/// An operator can name shards that no cluster has. They share the last record.
+fn index_of(key: ShardKey) -> usize {
+    key.map_or(0, |shard| shard.0.min(SHARDS_MAX) as usize + 1)
 }
 
 impl ShardTable {
@@ -195,29 +199,31 @@ impl ShardTable {
         }
     }
 
-    fn with<T>(&self, key: ShardKey, act: impl FnOnce(&mut ShardRecord) -> T) -> T {
+    /// Reads or changes the record of a shard, under the table's lock.
+    pub(crate) fn with<T>(&self, key: ShardKey, act: impl FnOnce(&mut ShardRecord) -> T) -> T {
         let mut shards = lock(&self.shards);
         loop {
-            match shards.get_mut(key) {
-                Some(record) => return act(record),
-                None => self.add(key, &mut shards),
+            match shards.get_mut(index_of(key)) {
+                Some(Some(record)) => return act(record),
+                Some(None) | None => self.add(key, &mut shards),
             }
         }
     }
 
     #[cold]
-    fn add(&self, key: ShardKey, shards: &mut Records) {
-        let cluster = shards.get_mut(None);
+    fn add(&self, key: ShardKey, shards: &mut Vec<Option<Box<ShardRecord>>>) {
+        let cluster = shards.first().and_then(Option::as_ref);
         let latency = cluster.map(|it| it.latency.inherited()).unwrap_or_default();
-        shards.insert(
-            key,
-            ShardRecord::new(latency, self.has_region, self.created_at),
-        );
+        let record = ShardRecord::new(key, latency, self.has_region, self.created_at);
+        shards.resize_with(shards.len().max(index_of(key) + 1), || None);
+        if let Some(place) = shards.get_mut(index_of(key)) {
+            *place = Some(Box::new(record));
+        }
     }
 
     /// Adds up a number over all shards.
-    fn sum(&self, of: fn(&ShardRecord) -> u64) -> u64 {
-        lock(&self.shards).iter_mut().map(|(_, it)| of(it)).sum()
+    pub(crate) fn sum(&self, of: fn(&ShardRecord) -> u64) -> u64 {
+        lock(&self.shards).iter().flatten().map(|it| of(it)).sum()
     }
 
     /// What a call that needs the shard has to know before it asks.
@@ -231,8 +237,8 @@ impl ShardTable {
                 verdict: record.breaker.verdict(now),
                 limits_asks: window.is_narrow(),
                 is_searching: window.is_searching(),
-                is_strained: window.is_strained(),
-                pauses: window.pauses(),
+                is_strained: window.is_strained,
+                pauses: window.pauses,
                 is_backing_off: record.backoff.is_backing_off(now),
                 forecast: record.latency.forecast(),
                 patience: if is_well {
@@ -249,24 +255,9 @@ impl ShardTable {
         self.with(key, |record| act(&mut record.latency))
     }
 
-    /// Counts a try for the retry budget.
-    pub(crate) fn count_try(&self, key: ShardKey) {
-        self.with(key, |record| record.budget.earn());
-    }
-
     /// Pays for a retry. False if the budget is used up.
     pub(crate) fn spend_retry(&self, key: ShardKey) -> bool {
         self.with(key, |record| record.budget.spend())
-    }
-
-    /// Records a wasted decision that began at `started_at`.
-    pub(crate) fn wasted(&self, key: ShardKey, started_at: Instant, now: Instant) {
-        self.with(key, |record| record.backoff.wasted(started_at, now));
-    }
-
-    /// True while the client backs off from the shard.
-    pub(crate) fn is_backing_off(&self, key: ShardKey, now: Instant) -> bool {
-        self.with(key, |record| record.backoff.is_backing_off(now))
     }
 
     /// Records a usable answer: ends the backoff and resumes some of the paused callers.
@@ -283,7 +274,7 @@ impl ShardTable {
             record.paused += 1;
             record.resume.clone()
         });
-        let _paused = PausedCaller { table: self, key };
+        let _paused = PausedCaller(self, key);
         resume.notified().await;
     }
 
@@ -298,28 +289,14 @@ impl ShardTable {
             (record.backoff.pause(now), since, record.latency.is_slow())
         });
         let pause = self.rng.between(shortest, longest);
-        match since {
-            None => pause,
-            Some(since) => {
-                let silent = now.saturating_duration_since(since);
-                let left = self.ungated_after.saturating_sub(silent);
-                if left <= OUTAGE_NEAR && !is_slow {
-                    usual
-                } else {
-                    pause.min(left.max(usual))
-                }
-            }
+        let Some(since) = since else { return pause };
+        let silent = now.saturating_duration_since(since);
+        let left = self.ungated_after.saturating_sub(silent);
+        if left <= OUTAGE_NEAR && !is_slow {
+            usual
+        } else {
+            pause.min(left.max(usual))
         }
-    }
-
-    /// True while asks go unanswered and that is no outage yet.
-    pub(crate) fn is_silent(&self, key: ShardKey) -> bool {
-        self.with(key, |record| record.breaker.silent_since().is_some())
-    }
-
-    /// What a call that needs the shard does now.
-    pub(crate) fn verdict(&self, key: ShardKey, now: Instant) -> Verdict {
-        self.with(key, |record| record.breaker.verdict(now))
     }
 
     /// True if late answers of this shard should be logged now.

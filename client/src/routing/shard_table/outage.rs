@@ -1,6 +1,6 @@
 //! The outages of shards: the probes during one, its end, and the pace of reports afterwards.
 
-use super::{LOG, ShardKey, ShardRecord, ShardTable, shard_number};
+use super::{LOG, ShardKey, ShardRecord, ShardTable, index_of};
 use crate::clock::is_due;
 use crate::limits::{
     PROBE_DOUBLINGS_MAX, PROBE_IDLE, PROBE_IDLE_SLOWDOWN, PROBE_MAX, PROBE_MIN, REPORT_CALLS_MAX,
@@ -31,6 +31,21 @@ pub(crate) enum ProbeResult {
     Full,
 }
 
+impl ShardRecord {
+    /// Records an answer that has ended an outage, or has come while the window is narrow.
+    #[cold]
+    fn recover(&mut self, ended: Option<EndedOutage>, widens: bool, now: Instant) {
+        self.ended(ended, now);
+        self.window.found();
+        if self.key.is_none() {
+            // One fetch of the routes serves all calls.
+            self.window.open();
+        } else if widens {
+            self.window.widen(now);
+        }
+    }
+}
+
 impl ShardTable {
     /// Records that this process lacked the resources to reach the shard.
     pub(crate) fn shortage(&self, key: ShardKey, message: &str, now: Instant) {
@@ -39,10 +54,9 @@ impl ShardTable {
             record.window.open();
             if let Some(EndedOutage { ungated, .. }) = record.breaker.shortage(now) {
                 record.dropped_warned = false;
-                let shard = shard_number(key);
                 tracing::info!(
                     target: LOG,
-                    shard,
+                    shard = record.number(),
                     ungated,
                     "the mode no longer decides, since no probe can be sent"
                 );
@@ -50,7 +64,7 @@ impl ShardTable {
             if is_due(&mut record.shortage_warned_at, SHORTAGE_WARNING_EVERY, now) {
                 tracing::warn!(
                     target: LOG,
-                    shard = shard_number(key),
+                    shard = record.number(),
                     "{message}; calls wait until it can, so raise its limits or run fewer at once"
                 );
             }
@@ -59,70 +73,43 @@ impl ShardTable {
 
     /// Records an answer to a real request.
     pub(crate) fn answered(&self, key: ShardKey, now: Instant) {
-        self.with(key, |record| self.note_answer(key, record, false, now));
+        self.with(key, |record| self.note_answer(record, false, now));
     }
 
     /// Records that the shard has decided an ask, or found fault with it.
     pub(crate) fn decided(&self, key: ShardKey, now: Instant) {
-        self.with(key, |record| self.note_answer(key, record, true, now));
+        self.with(key, |record| self.note_answer(record, true, now));
     }
 
     #[inline]
-    fn note_answer(&self, key: ShardKey, record: &mut ShardRecord, widens: bool, now: Instant) {
+    fn note_answer(&self, record: &mut ShardRecord, widens: bool, now: Instant) {
         let ended = record.breaker.answered(now);
         if ended.is_some() || record.window.is_narrow() {
-            self.recover(key, record, ended, widens, now);
+            record.recover(ended, widens, now);
+            self.advance(record, now);
         }
-    }
-
-    #[cold]
-    fn recover(
-        &self,
-        key: ShardKey,
-        record: &mut ShardRecord,
-        ended: Option<EndedOutage>,
-        widens: bool,
-        now: Instant,
-    ) {
-        record.ended(key, ended, now);
-        record.window.found();
-        if key.is_none() {
-            // One fetch of the routes serves all calls.
-            record.window.open();
-        } else if widens {
-            record.window.widen(now);
-        }
-        self.advance(record, now);
     }
 
     /// Records the result of a probe.
     pub(crate) fn probed(&self, key: ShardKey, result: ProbeResult, now: Instant) {
         self.update(key, now, |record| {
             record.probing = false;
-            let ended = match result {
+            let pause = || self.rng.between(PROBE_MIN, PROBE_MAX);
+            match result {
                 ProbeResult::Answered => {
                     record.probes_full = 0;
-                    record.breaker.probe_answered(now)
+                    let ended = record.breaker.probe_answered(now);
+                    return record.ended(ended, now);
                 }
-                ProbeResult::Missed => {
-                    record.breaker.probe_missed();
-                    None
-                }
-                ProbeResult::Slow => {
-                    let pause = self.rng.between(PROBE_MIN, PROBE_MAX);
-                    record.recheck_at.get_or_insert(now + pause);
-                    record.breaker.probe_missed();
-                    None
-                }
+                ProbeResult::Missed => {}
+                ProbeResult::Slow => _ = record.recheck_at.get_or_insert(now + pause()),
                 ProbeResult::Full => {
-                    let pause = self.rng.between(PROBE_MIN, PROBE_MAX);
                     record.probes_full = (record.probes_full + 1).min(PROBE_DOUBLINGS_MAX);
-                    record.probe_at = record.probe_at.max(now + pause * (1 << record.probes_full));
-                    record.breaker.probe_missed();
-                    None
+                    let pause = pause() * (1 << record.probes_full);
+                    record.probe_at = record.probe_at.max(now + pause);
                 }
-            };
-            record.ended(key, ended, now);
+            }
+            record.breaker.probe_missed();
         });
     }
 
@@ -139,26 +126,23 @@ impl ShardTable {
     /// unless reports are pending.
     pub(crate) fn due_probes(&self, reports_left: bool, now: Instant) -> Vec<Probe> {
         let mut due = Vec::new();
-        for (key, record) in lock(&self.shards).iter_mut() {
+        for record in lock(&self.shards).iter_mut().flatten() {
             if !reports_left && let Some(ended) = record.breaker.forget_if_idle(now) {
                 tracing::debug!(
                     target: LOG,
-                    shard = shard_number(*key),
+                    shard = record.number(),
                     ungated = ended.ungated,
                     "stopped probing"
                 );
             }
             if record.breaker.is_out() && !record.probing && record.probe_at <= now {
-                let slowdown = if record.breaker.is_idle(now) {
-                    PROBE_IDLE_SLOWDOWN
-                } else {
-                    1
-                };
+                let is_idle = record.breaker.is_idle(now);
+                let slowdown = if is_idle { PROBE_IDLE_SLOWDOWN } else { 1 };
                 record.probing = true;
                 record.probe_at = now + self.rng.between(PROBE_MIN, PROBE_MAX) * slowdown;
                 due.push(Probe {
-                    shard: *key,
-                    ask: record.probe.clone().filter(|_| key.is_some()),
+                    shard: record.key,
+                    ask: record.probe.clone().filter(|_| record.key.is_some()),
                 });
             }
         }
@@ -168,7 +152,7 @@ impl ShardTable {
     /// True unless the next report is delayed, or the shard's node has asked for a pause.
     pub(crate) fn may_report(&self, key: ShardKey, now: Instant) -> bool {
         self.with(key, |record| {
-            record.report_at <= now && record.window.pauses().end_for(Standing::New, now).is_none()
+            record.report_at <= now && record.window.pauses.end_for(Standing::New, now).is_none()
         })
     }
 
@@ -191,24 +175,18 @@ impl ShardTable {
 
     /// The time of the shard's last answer, or of the latest evidence of its quorum.
     pub(crate) fn heard_at(&self, key: ShardKey) -> Instant {
-        self.with(key, |record| record.breaker.heard_at())
+        self.with(key, |record| record.breaker.heard_at)
     }
 
     /// True while the shard is out.
     pub(crate) fn is_out(&self, key: ShardKey) -> bool {
-        lock(&self.shards)
-            .get_mut(key)
-            .is_some_and(|record| record.breaker.is_out())
+        let shards = lock(&self.shards);
+        matches!(shards.get(index_of(key)), Some(Some(it)) if it.breaker.is_out())
     }
 
     /// Shards that are out now.
     pub(crate) fn out_count(&self) -> u64 {
         self.sum(|record| record.breaker.is_out().into())
-    }
-
-    /// Outages so far.
-    pub(crate) fn outages(&self) -> u64 {
-        self.sum(|record| record.outages)
     }
 }
 

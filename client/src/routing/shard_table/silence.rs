@@ -1,6 +1,6 @@
 //! The silences of shards: what begins and ends one, and the liveness check that decides whether it is an outage.
 
-use super::{LOG, ShardKey, ShardRecord, ShardTable, shard_number};
+use super::{LOG, ShardKey, ShardRecord, ShardTable};
 use crate::clock::is_due;
 use crate::limits::{
     LIVENESS_SLACK_FACTOR, LIVENESS_SLACK_MAX, OUTAGE_NEAR, PROBE_MAX, PROBE_MIN,
@@ -20,9 +20,7 @@ impl ShardRecord {
 
     /// How much later a silence is judged that began at `since`. Only a slow probe within it counts.
     fn slack_after(&self, since: Instant) -> Duration {
-        let slack = self
-            .slack
-            .filter(|(at, _)| since <= *at && !self.breaker.is_out());
+        let slack = (self.slack).filter(|(at, _)| since <= *at && !self.breaker.is_out());
         slack.map_or(Duration::ZERO, |(_, slack)| slack)
     }
 
@@ -59,19 +57,19 @@ impl ShardTable {
                 });
             }
             record.breaker.missed(asked_at, now, self.ungated_after);
-            self.begin_outage_if_due(key, record, now);
+            self.begin_outage_if_due(record, now);
             record.breaker.is_out()
         })
     }
 
-    fn begin_outage_if_due(&self, key: ShardKey, record: &mut ShardRecord, now: Instant) {
+    fn begin_outage_if_due(&self, record: &mut ShardRecord, now: Instant) {
         let Some(since) = record.breaker.open_if_due(now, self.ungated_after) else {
             return;
         };
         record.outages += 1;
         tracing::warn!(
             target: LOG,
-            shard = shard_number(key),
+            shard = record.number(),
             silent_ms = now.saturating_duration_since(since).as_millis(),
             mode = ?self.mode,
             "the cluster does not answer; calls are decided by the mode until it does"
@@ -111,24 +109,19 @@ impl ShardTable {
     pub(crate) fn excused(&self, key: ShardKey, now: Instant) {
         self.update(key, now, |record| {
             let ended = record.breaker.answered(now);
-            record.ended(key, ended, now);
+            record.ended(ended, now);
         });
     }
 
     /// The liveness check that is due, marked as under way.
-    pub(super) fn due_check(
-        &self,
-        key: ShardKey,
-        record: &mut ShardRecord,
-        now: Instant,
-    ) -> Option<Check> {
+    pub(super) fn due_check(&self, record: &mut ShardRecord, now: Instant) -> Option<Check> {
         record.check_due_at(now).filter(|at| *at <= now)?;
         let (since, after) = record.breaker.to_check(self.ungated_after)?;
         (record.is_checking, record.recheck_at) = (true, None);
         let target = record.probe.as_ref().map(|it| it.target.clone());
         let slack = record.slack_after(since);
         Some(Check {
-            shard: key,
+            shard: record.key,
             target: target.unwrap_or_default(),
             since,
             after: after + slack,
@@ -139,36 +132,27 @@ impl ShardTable {
     /// Records that a liveness probe has brought evidence `now`, after this time.
     pub(crate) fn probe_took(&self, key: ShardKey, took: Duration, now: Instant) {
         self.with(key, |record| {
-            let excess =
-                took.saturating_sub(record.latency.shortest() * ROUND_TRIPS_PER_FIRST_ANSWER);
-            record.slack = Some((
-                now,
-                (excess * LIVENESS_SLACK_FACTOR).min(LIVENESS_SLACK_MAX),
-            ));
+            let usual = record.latency.shortest() * ROUND_TRIPS_PER_FIRST_ANSWER;
+            let slack = took.saturating_sub(usual) * LIVENESS_SLACK_FACTOR;
+            record.slack = Some((now, slack.min(LIVENESS_SLACK_MAX)));
         });
-    }
-
-    /// True while the result of a check can still matter.
-    pub(crate) fn needs(&self, check: &Check, now: Instant) -> bool {
-        self.with(check.shard, |it| it.breaker.is_unheard(check.since, now))
     }
 
     /// Records the result of a liveness check. True if the shard is out now.
     pub(crate) fn checked(&self, check: &Check, finding: Finding, now: Instant) -> bool {
-        let key = check.shard;
-        self.update(key, now, |record| {
+        self.update(check.shard, now, |record| {
             record.is_checking = false;
-            let expired_at = record.breaker.expired_at().filter(|at| *at > check.since);
+            let expired_at = record.breaker.expired_at.filter(|at| *at > check.since);
             match (finding, expired_at) {
                 // Nodes without the probe say `DEADLINE_EXCEEDED` only while they lead.
                 (Finding::Evidence(at), _) | (Finding::Unsupported, Some(at)) => {
-                    ShardTable::found_evidence(key, record, at, now);
+                    ShardTable::found_evidence(record, at, now);
                 }
                 (Finding::Nothing | Finding::Unsupported, _) => {
                     record.breaker.confirm(check.since, now);
                     // Otherwise the next call asks first, since the shard may be back by then.
                     if record.has_calls() || record.breaker.has_just_missed(now) {
-                        self.begin_outage_if_due(key, record, now);
+                        self.begin_outage_if_due(record, now);
                     }
                 }
                 (Finding::Obsolete, _) => {}
@@ -177,9 +161,9 @@ impl ShardTable {
         })
     }
 
-    fn found_evidence(key: ShardKey, record: &mut ShardRecord, at: Instant, now: Instant) {
+    fn found_evidence(record: &mut ShardRecord, at: Instant, now: Instant) {
         let ended = record.breaker.evidence(at, record.has_calls(), now);
-        record.ended(key, ended, now);
+        record.ended(ended, now);
         if record.breaker.is_out() {
             return;
         }
@@ -189,20 +173,10 @@ impl ShardTable {
         if is_due(&mut record.slow_warned_at, SLOW_WARNING_EVERY, now) {
             tracing::warn!(
                 target: LOG,
-                shard = shard_number(key),
+                shard = record.number(),
                 "asks go unanswered although the cluster has a quorum, so calls wait; \
                  its leader is overloaded or cannot be reached from here"
             );
         }
-    }
-
-    /// Takes the shard's silence for confirmed, in a client that can make no check.
-    pub(crate) fn confirm_unchecked(&self, key: ShardKey, now: Instant) {
-        self.with(key, |record| record.breaker.confirm(now, now));
-    }
-
-    /// Liveness checks that have found evidence of a quorum so far.
-    pub(crate) fn found_live(&self) -> u64 {
-        self.sum(|record| record.found_live)
     }
 }
