@@ -13,6 +13,7 @@ use crate::outage::liveness;
 use crate::outage::ungated::Batch;
 use crate::routing::shard_table::{Probe, ProbeResult, ShardKey};
 use crate::shared::{Destination, Shared, follow_hints};
+use crate::transport::connections::Try;
 use crate::transport::failure::{Cause, Failure, Silence};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -386,7 +387,9 @@ async fn send_probe(shared: Arc<Shared>, Probe { shard, ask }: Probe) {
             };
             let send = || async {
                 let node = shared.node_serving::<AdmitRequest>(shard);
-                let sent = shared.send_past_breaker(shard, &node, &ask, timeout).await;
+                let sent = shared
+                    .send_past_breaker(shard, Try::at(&node, timeout), &ask)
+                    .await;
                 sent.inspect_err(|failure| shared.ask_failed(shard, &node, failure))
             };
             let sent = follow_hints(send).await;
@@ -406,8 +409,7 @@ async fn read_policy(shared: Arc<Shared>, target: TargetName) {
         target: target.as_str().to_owned(),
     };
     // A client that misses it has no share in the next outage.
-    let until = Instant::now() + RETRY_MAX;
-    match shared.deliver(&target, &request, until).await {
+    match shared.deliver(&target, &request).await {
         Ok(answer) => {
             if let Some(read) = answer.target {
                 let has_patterns = !shared.is_before_billing();

@@ -5,7 +5,7 @@ use crate::call::CheckedCall;
 use crate::call::attempt::AttemptDriver;
 use crate::call::prepaid::Prepaid;
 use crate::call::turn::Turn;
-use crate::limits::{DRAIN_MAX, JOBS_QUEUED_MAX, RETRY_MAX};
+use crate::limits::{DRAIN_MAX, JOBS_QUEUED_MAX};
 use crate::lock::lock;
 use crate::rng::ClientRng;
 use crate::routing::leaders::Routes;
@@ -227,9 +227,7 @@ impl Client {
     pub async fn cancel(&self, call: &Call, ticket: Ticket) -> Result<Cancellation, Error> {
         let shared = &self.owner.shared;
         let call = CheckedCall::new(call, &shared.rng)?;
-        let until = Instant::now() + RETRY_MAX;
-        let request = call.cancel(ticket);
-        let answer = shared.deliver(&call.target, &request, until).await?;
+        let answer = shared.deliver(&call.target, &call.cancel(ticket)).await?;
         Ok(match answer.status() {
             CancelStatus::PlaceDropped => Cancellation::PlaceDropped,
             CancelStatus::GrantRefunded => Cancellation::GrantRefunded,

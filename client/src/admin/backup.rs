@@ -2,10 +2,10 @@
 
 use crate::limits::BACKUP_CHUNK_WITHIN;
 use crate::shared::Destination;
-use crate::transport::rpc::{Rpc, too_old};
+use crate::transport::rpc::{Rpc, Unary, too_old};
 use crate::{Channel, Client, Error, wire};
 use std::ops::Range;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Streaming};
 use weir_admission::ShardId;
 use weir_proto::v1::backup_service_client::BackupServiceClient;
 
@@ -42,11 +42,9 @@ impl Backup {
             let Some(shard) = self.shards_left.next() else {
                 return Ok(None);
             };
+            let leader = Destination::Shard(ShardId(shard));
             let request = wire::BackupRequest { shard: Some(shard) };
-            self.part = self
-                .client
-                .deliver(&Destination::Shard(ShardId(shard)), request)
-                .await?;
+            self.part = self.client.deliver(&leader, request).await?;
         }
     }
 }
@@ -58,10 +56,7 @@ impl Rpc for wire::BackupRequest {
         false
     }
 
-    async fn send(
-        request: Request<Self>,
-        channel: Channel,
-    ) -> Result<Response<Self::Answer>, Status> {
+    async fn send(request: Request<Self>, channel: Channel) -> Unary<Self::Answer> {
         let answer = BackupServiceClient::new(channel).backup(request).await;
         answer.map_err(too_old)
     }

@@ -5,11 +5,11 @@ use crate::clock::micros;
 use crate::limits::{ANSWER_BYTES_MAX, SHOWN_WINDOW_MARGIN, SHOWN_WINDOW_ROUND_TRIPS};
 use crate::lock::lock;
 use crate::transport::failure::Failure;
-use crate::transport::rpc::Rpc;
+use crate::transport::rpc::{Rpc, Unary};
 use crate::{Channel, Client, Error, wire};
 use std::sync::{Arc, Mutex};
 use tokio::time::Instant;
-use tonic::{Request, Response, Status};
+use tonic::Request;
 use weir_proto::region::{next_stride, spare_numbers};
 use weir_proto::v1::admission_service_client::AdmissionServiceClient;
 
@@ -89,10 +89,7 @@ impl Rpc for SingleAsk {
     const AT_BRANCH: bool = true;
     const IS_ASK: bool = true;
 
-    async fn send(
-        request: Request<Self>,
-        channel: Channel,
-    ) -> Result<Response<Self::Answer>, Status> {
+    async fn send(request: Request<Self>, channel: Channel) -> Unary<Self::Answer> {
         let (metadata, extensions, SingleAsk { request, numbers }) = request.into_parts();
         let mut ask = request;
         if ask.answer_within_us == 0 {

@@ -3,6 +3,7 @@
 use crate::limits::SECOND_OPINION_WITHIN;
 use crate::routing::leaders::Address;
 use crate::shared::Destination;
+use crate::transport::connections::Try;
 use crate::{Client, Error, wire};
 use tokio::task::JoinSet;
 use weir_admission::ShardId;
@@ -27,8 +28,10 @@ impl Client {
         let (shared, mut answers) = (&self.owner.shared, JoinSet::new());
         for seed in shared.options.seeds.iter().filter(|_| !reach_of(&best).0) {
             let (shared, seed) = (shared.clone(), Address::from(seed.as_str()));
-            let timeout = SECOND_OPINION_WITHIN;
-            answers.spawn(async move { shared.send(None, &seed, &request, timeout).await });
+            answers.spawn(async move {
+                let at = Try::at(&seed, SECOND_OPINION_WITHIN);
+                shared.send(None, at, &request).await
+            });
         }
         while !reach_of(&best).0
             && let Some(answer) = answers.join_next().await
@@ -56,18 +59,15 @@ impl Client {
             return Err(Error::invalid(message));
         }
         let destination = Destination::Shard(ShardId(shard));
-        self.ask(&destination, wire::TransferRequest { shard, to })
-            .await
-            .map(|_| ())
+        let request = wire::TransferRequest { shard, to };
+        self.ask(&destination, request).await.map(drop)
     }
 
     /// Fetches the routes, and sends later requests by them.
     pub(crate) async fn learn_routes(&self) -> Result<wire::RoutesResponse, Error> {
         let routes = self.routes().await?;
-        self.owner
-            .shared
-            .learn(&routes)
-            .map_err(|error| Error::internal(error.to_string()))?;
+        let learned = self.owner.shared.learn(&routes);
+        learned.map_err(|error| Error::internal(error.to_string()))?;
         Ok(routes)
     }
 }

@@ -8,11 +8,11 @@ use super::leader_of;
 use super::tenants::if_set;
 use crate::limits::LEDGER_READS_MAX;
 use crate::transport::failure::Failure;
-use crate::transport::rpc::Rpc;
+use crate::transport::rpc::{Rpc, Unary};
 use crate::{Channel, Client, Error, wire};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use tonic::{Request, Response, Status};
+use tonic::Request;
 use weir_admission::limits::LEDGER_PAGE_MAX;
 
 impl Client {
@@ -277,10 +277,7 @@ struct Take {
 impl Rpc for Take {
     type Answer = wire::TakeLedgerResponse;
 
-    async fn send(
-        request: Request<Self>,
-        channel: Channel,
-    ) -> Result<Response<Self::Answer>, Status> {
+    async fn send(request: Request<Self>, channel: Channel) -> Unary<Self::Answer> {
         let open_tries = request.get_ref().open_tries.clone();
         // Before it is sent: a try that times out is dropped.
         open_tries.fetch_add(1, Ordering::Relaxed);

@@ -30,27 +30,24 @@ use crate::call::target_name;
 use crate::limits::{ADMIN_FIRST_TIMEOUTS, ADMIN_TIMEOUT, LIST_PAGES_MAX, RETRY_MAX};
 use crate::options::Timeout;
 use crate::shared::Destination;
+use crate::transport::connections::Try;
 use crate::transport::failure::Failure;
 use crate::transport::operator::{EncodedRequest, Opaque, OperatorRpc};
-use crate::transport::rpc::Rpc;
+use crate::transport::rpc::{Rpc, Tried};
 use crate::{Client, Error, wire};
 use std::pin::Pin;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+/// The answer to an operator's request, after all its tries.
+type Answer<R> = Result<<R as OperatorRpc>::Answer, Error>;
+
 impl Client {
-    async fn ask_leader<R: OperatorRpc>(
-        &self,
-        target: &str,
-        request: R,
-    ) -> Result<R::Answer, Error> {
+    async fn ask_leader<R: OperatorRpc>(&self, target: &str, request: R) -> Answer<R> {
         self.ask(&leader_of(target)?, request).await
     }
 
-    pub(crate) async fn ask_any_node<R: OperatorRpc>(
-        &self,
-        request: R,
-    ) -> Result<R::Answer, Error> {
+    pub(crate) async fn ask_any_node<R: OperatorRpc>(&self, request: R) -> Answer<R> {
         self.ask(&Destination::Any, request).await
     }
 
@@ -80,23 +77,19 @@ impl Client {
         &self,
         nodes: &[wire::NodeAddress],
         request: &R,
-    ) -> JoinSet<(u64, Result<R::Answer, Failure>)> {
+    ) -> JoinSet<(u64, Tried<R>)> {
         let ask = |node: &wire::NodeAddress| {
             let (shared, request) = (self.owner.shared.clone(), request.clone());
             let (id, address) = (node.node_id, node.address.as_str().into());
             async move {
-                let answer = shared.send(None, &address, &request, ADMIN_TIMEOUT).await;
-                (id, answer)
+                let at = Try::at(&address, ADMIN_TIMEOUT);
+                (id, shared.send(None, at, &request).await)
             }
         };
         nodes.iter().map(ask).collect()
     }
 
-    async fn ask<R: OperatorRpc>(
-        &self,
-        destination: &Destination,
-        request: R,
-    ) -> Result<R::Answer, Error> {
+    async fn ask<R: OperatorRpc>(&self, destination: &Destination, request: R) -> Answer<R> {
         let delivered = self.deliver_encoded(destination, request.encoded()).await;
         let answer = delivered.map_err(Failure::into_error)?;
         R::decode_answer(&answer).map_err(|status| Failure::of(&status).into_error())
@@ -121,42 +114,30 @@ impl Client {
         delivered.map_err(Failure::into_error)
     }
 
-    async fn try_deliver<R: Rpc>(
-        &self,
-        destination: &Destination,
-        request: R,
-    ) -> Result<R::Answer, Failure> {
+    async fn try_deliver<R: Rpc>(&self, destination: &Destination, request: R) -> Tried<R> {
         let shared = &self.owner.shared;
         let started = Instant::now();
         let until = started + RETRY_MAX;
         let deliver = |timeout, until, again| {
-            shared.deliver_on(
-                destination,
-                &request,
-                Timeout::Exactly(timeout),
-                until,
-                again,
-            )
+            let timeout = Timeout::Exactly(timeout);
+            shared.deliver_on(destination, &request, timeout, until, again)
         };
         let mut again = false;
         for timeout in ADMIN_FIRST_TIMEOUTS {
             match deliver(timeout, Instant::now() + timeout, again).await {
                 Ok(answer) => return Ok(answer),
                 // No node has answered for the shard: try again with a longer timeout.
-                Err(failure) if !failure.is_fault() => {
-                    again |= failure.may_have_happened;
-                }
+                Err(failure) if !failure.is_fault() => again |= failure.may_have_happened,
                 Err(failure) => return Err(failure),
             }
         }
         let delivered = deliver(ADMIN_TIMEOUT, until, again);
         delivered.await.map_err(|mut failure| {
-            if failure.is_denial() {
-                return failure;
+            if !failure.is_denial() {
+                // The message is about the last try only; add how long all of them took.
+                let tried_for = started.elapsed().as_secs_f64();
+                failure.message = format!("{}; tried for {tried_for:.1} s", failure.message).into();
             }
-            // The message is about the last try only; add how long all of them took.
-            let tried_for = started.elapsed().as_secs_f64();
-            failure.message = format!("{}; tried for {tried_for:.1} s", failure.message).into();
             failure
         })
     }

@@ -4,6 +4,7 @@ use super::leader_of;
 use crate::call::target_name;
 use crate::limits::{ADMIN_FIRST_TIMEOUTS, ADMIN_TIMEOUT, LIST_PAGES_MAX};
 use crate::routing::leaders::Address;
+use crate::transport::connections::Try;
 use crate::transport::failure::Failure;
 use crate::transport::operator::OperatorRpc as _;
 use crate::{Client, Error, wire};
@@ -258,11 +259,8 @@ impl Client {
                 page_size: PAGE_TARGETS_MAX,
                 page_token,
             };
-            let page = self
-                .owner
-                .shared
-                .send(None, node, &request, timeout)
-                .await?;
+            let at = Try::at(node, timeout);
+            let page = self.owner.shared.send(None, at, &request).await?;
             list.targets.extend(page.targets);
             list.shards.extend(page.shards);
             page_token = page.next_page_token;

@@ -12,6 +12,7 @@ use crate::lock::lock;
 use crate::routing::leaders::Address;
 use crate::routing::shard_table::ShardKey;
 use crate::shared::Shared;
+use crate::transport::connections::Try;
 use crate::transport::failure::{Cause, Failure};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -204,10 +205,9 @@ impl Run {
 
 /// Probes one node. That teaches nothing about routes, because every node answers.
 async fn probe(shared: Arc<Shared>, check: Check, node: Address) -> Probed {
-    let (target, sent_at) = (check.target, Instant::now());
-    let request = LivenessRequest { target };
-    let sent = (shared.connections).send(&node, &request, sent_at, KEEP_ALIVE_WITHIN);
-    let finding = match sent.await {
+    let (target, at) = (check.target, Try::at(&node, KEEP_ALIVE_WITHIN));
+    let (request, sent_at) = (LivenessRequest { target }, at.sent_at);
+    let finding = match shared.connections.send(at, &request).await {
         Ok(timed) => (timed.answer.quorum_age_us)
             .and_then(|age_us| Instant::now().checked_sub(Duration::from_micros(age_us)))
             .map_or(Finding::Nothing, Finding::Evidence),

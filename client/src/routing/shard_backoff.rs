@@ -12,6 +12,7 @@ use crate::limits::{
     LOCAL_RETRY_MAX, LOCAL_RETRY_MIN, SHARD_BACKOFF_AFTER, SHARD_BACKOFF_DOUBLINGS_MAX,
     SHARD_BACKOFF_RESET,
 };
+use crate::transport::retry::doubled;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -51,12 +52,9 @@ impl ShardBackoff {
     /// The shortest and the longest pause before the next decision.
     pub(crate) fn pause(&mut self, now: Instant) -> (Duration, Duration) {
         self.forget(now);
-        let doublings = self
-            .rounds
-            .saturating_sub(SHARD_BACKOFF_AFTER)
-            .min(SHARD_BACKOFF_DOUBLINGS_MAX);
-        let doubled = |pause: Duration| pause.saturating_mul(1 << doublings);
-        (doubled(LOCAL_RETRY_MIN), doubled(LOCAL_RETRY_MAX))
+        let rounds = self.rounds.saturating_sub(SHARD_BACKOFF_AFTER);
+        let longer = |pause| doubled(pause, rounds.min(SHARD_BACKOFF_DOUBLINGS_MAX));
+        (longer(LOCAL_RETRY_MIN), longer(LOCAL_RETRY_MAX))
     }
 
     fn forget(&mut self, now: Instant) {

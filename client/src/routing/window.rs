@@ -9,7 +9,7 @@ use crate::limits::{
     ASK_SLOT_MAX, BACKOFF_MIN, OVERLOAD_BACKOFF_MAX, PLACED_PAUSE_MAX, RETRY_IN_MAX,
     WINDOW_KEPT_FOR,
 };
-use crate::transport::retry::{backoff, with_jitter};
+use crate::transport::retry::{backoff, doubled, with_jitter};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -159,11 +159,9 @@ impl<W> Window<W> {
             // Asks that were under way together are refused together.
             return self.pause(standing, now + named, now);
         }
-        let doubled = named
-            .max(BACKOFF_MIN)
-            .saturating_mul(1 << self.pauses_in_a_row.min(10));
+        let longer = doubled(named.max(BACKOFF_MIN), self.pauses_in_a_row);
         self.pauses_in_a_row = self.pauses_in_a_row.saturating_add(1);
-        let pause = doubled.min(OVERLOAD_BACKOFF_MAX).max(named);
+        let pause = longer.min(OVERLOAD_BACKOFF_MAX).max(named);
         self.pause(standing, now + with_jitter(pause, jitter), now)
     }
 

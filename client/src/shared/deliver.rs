@@ -5,11 +5,11 @@ use crate::Error;
 use crate::limits::{HINTS_IN_A_ROW_MAX, MOVE_AFTER_MAX, PROBE_MIN, RETRY_MAX, TRY_STRETCH_MAX};
 use crate::lock::lock;
 use crate::options::Timeout;
-use crate::routing::leaders::Address;
 use crate::routing::shard_table::ShardKey;
+use crate::transport::connections::Try;
 use crate::transport::failure::{Cause, Failure};
 use crate::transport::retry::{Next, RetryState};
-use crate::transport::rpc::Rpc;
+use crate::transport::rpc::{Rpc, Tried};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use weir_admission::{ShardId, TargetName};
@@ -40,7 +40,7 @@ pub(crate) async fn follow_hints<A, F: Future<Output = Result<A, Failure>>>(
 }
 
 impl Shared {
-    /// Sends a request to a target's leader until it is answered, `until` passes, the retry budget is used up or the request
+    /// Sends a request to a target's leader until it is answered, [`RETRY_MAX`] passes, the retry budget is used up or the request
     /// turns out to be wrong. Only for requests that may be repeated.
     ///
     /// Requests that must arrive ([`Rpc::MUST_ARRIVE`]) are retried without budget too, but with twice the
@@ -50,17 +50,14 @@ impl Shared {
         &self,
         target: &TargetName,
         message: &R,
-        until: Instant,
     ) -> Result<R::Answer, Error> {
-        let (leader, timeout) = (
-            Destination::Target(target.clone()),
-            self.options.try_timeout,
-        );
-        let sent = self.deliver_on(&leader, message, timeout, until, false);
+        let leader = Destination::Target(target.clone());
+        let until = Instant::now() + RETRY_MAX;
+        let sent = self.deliver_on(&leader, message, self.options.try_timeout, until, false);
         sent.await.map_err(Failure::into_error)
     }
 
-    /// Like [`Shared::deliver`]; `again` if the request was sent before. The failure is that of the last try, and
+    /// Like [`Shared::deliver`], until `until`; `again` if the request was sent before. The failure is that of the last try, and
     /// may have happened if any try may have.
     pub(crate) async fn deliver_on<R: Rpc>(
         &self,
@@ -69,7 +66,7 @@ impl Shared {
         try_timeout: Timeout,
         until: Instant,
         again: bool,
-    ) -> Result<R::Answer, Failure> {
+    ) -> Tried<R> {
         let mut retries = RetryState::new(R::PURPOSE);
         let mut may_have_happened = again;
         let mut counted_for = None;
@@ -165,35 +162,35 @@ impl Shared {
         destination: &Destination,
         message: &R,
         timeout: Duration,
-    ) -> Result<R::Answer, Failure> {
+    ) -> Tried<R> {
         if matches!(destination, Destination::Target(_)) && self.shards().is_none() {
             Box::pin(self.learn_routes(timeout)).await?;
         }
         let shard = self.shard_at(destination);
         let address = self.node_serving::<R>(shard);
+        let at = Try::at(&address, timeout);
         let sent = if R::MUST_ARRIVE && timeout > TRY_STRETCH_MAX {
-            Box::pin(self.send_until_overtaken(shard, &address, message, timeout)).await
+            Box::pin(self.send_or_give_way(shard, at, message)).await
         } else {
-            self.send(shard, &address, message, timeout).await
+            self.send(shard, at, message).await
         };
         sent.inspect_err(|failure| self.delivery_failed::<R>(shard, &address, failure))
     }
 
     /// Like [`Shared::send`], but gives up after the longest usual try if the client has since reached the shard in another way.
     /// A longer timeout is meant for a slow node. On a dead connection it would keep a call's slots taken and its budget reserved.
-    async fn send_until_overtaken<R: Rpc>(
+    async fn send_or_give_way<R: Rpc>(
         &self,
         shard: ShardKey,
-        address: &Address,
+        at: Try<'_>,
         message: &R,
-        timeout: Duration,
-    ) -> Result<R::Answer, Failure> {
+    ) -> Tried<R> {
         // First polled after the request is sent, and so after its connection is made.
         let overtaken = async {
             let sent_at = Instant::now();
             let has_moved = || {
-                self.node_serving::<R>(shard) != *address
-                    || self.connections.is_newer(address, sent_at)
+                self.node_serving::<R>(shard) != *at.node
+                    || self.connections.is_newer(at.node, sent_at)
             };
             sleep(TRY_STRETCH_MAX).await;
             while self.shard_table.heard_at(shard) <= sent_at || !has_moved() {
@@ -202,7 +199,7 @@ impl Shared {
         };
         tokio::select! {
             biased;
-            sent = self.send(shard, address, message, timeout) => sent,
+            sent = self.send(shard, at, message) => sent,
             () = overtaken => Err(Failure::overtaken()),
         }
     }

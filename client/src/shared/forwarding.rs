@@ -8,11 +8,12 @@ use crate::limits::{PING_WITHIN_MAX, UNREACHED_PING_PAUSE};
 use crate::lock::lock;
 use crate::routing::leaders::Address;
 use crate::routing::shard_table::ShardKey;
-use crate::transport::failure::{Cause, Failure};
+use crate::transport::connections::Try;
+use crate::transport::failure::Cause;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use tokio::time::{Instant, sleep};
-use weir_proto::v1::{RoutesRequest, RoutesResponse};
+use weir_proto::v1::RoutesRequest;
 
 impl Shared {
     /// Like [`Shared::watch_leader`], for heartbeats that no node has taken for longer than an election lasts. Only asks begin a
@@ -46,21 +47,17 @@ impl Shared {
 
     /// True if `leader` does not answer, and still leads a shard by what `witness` says afterwards.
     async fn is_out_of_reach(&self, leader: &Address, witness: &Address) -> bool {
-        let pinged = self.routes_of(leader).await;
+        let routes_of =
+            |node| (self.connections).send(Try::at(node, PING_WITHIN_MAX), &RoutesRequest {});
+        let pinged = routes_of(leader).await;
         if !pinged.is_err_and(|it| matches!(it.cause, Cause::Silent(_))) {
             return false;
         }
-        let Ok(routes) = self.routes_of(witness).await else {
+        let Ok(routes) = routes_of(witness).await.map(|it| it.answer) else {
             return false;
         };
         let node = routes.nodes.iter().find(|it| *it.address == **leader);
         node.is_some_and(|node| routes.routes.iter().any(|it| it.leader == node.node_id))
-    }
-
-    async fn routes_of(&self, node: &Address) -> Result<RoutesResponse, Failure> {
-        let request = RoutesRequest {};
-        let sent = (self.connections).send(node, &request, Instant::now(), PING_WITHIN_MAX);
-        sent.await.map(|timed| timed.answer)
     }
 }
 

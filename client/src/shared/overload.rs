@@ -6,6 +6,7 @@ use crate::lock::lock;
 use crate::routing::leaders::Address;
 use crate::routing::shard_table::ShardKey;
 use crate::routing::window::Standing;
+use crate::transport::connections::Try;
 use crate::transport::failure::{Cause, Failure};
 use crate::transport::rpc::Ask;
 use crate::transport::session::Straggler;
@@ -75,13 +76,13 @@ impl Shared {
 
     /// Pings a node, and so measures the round trip to it. See [`crate::routing::distance`].
     pub(crate) async fn ping(self: Arc<Self>, node: Address, shard: ShardKey) {
-        let (connections, node, sent_at) = (&self.connections, &node, Instant::now());
-        let mut sent = pin!(connections.send(node, &RoutesRequest {}, sent_at, KEEP_ALIVE_WITHIN));
+        let at = Try::at(&node, KEEP_ALIVE_WITHIN);
+        let (connections, node, sent_at) = (&self.connections, at.node, at.sent_at);
+        let mut sent = pin!(connections.send(at, &RoutesRequest {}));
         let within = connections.ping_sent(node, sent_at);
-        let answer = timeout(within, &mut sent).await.ok();
-        let answer = match answer {
-            Some(answer) => answer,
-            None => {
+        let answer = match timeout(within, &mut sent).await {
+            Ok(answer) => answer,
+            Err(_) => {
                 connections.replace_if_dead(node);
                 sent.await
             }

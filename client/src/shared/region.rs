@@ -17,13 +17,8 @@ impl Shared {
 
     pub(super) fn branch_of(&self, shard: ShardKey) -> Option<Address> {
         let branches = lock(self.branches.as_ref()?);
-        let now = Instant::now();
-        for node in branches.down() {
-            if lock(&self.measurements).timed_out(node, shard, now) {
-                self.wake_background.notify_one();
-            }
-        }
-        branches.of(shard?, now).cloned()
+        branches.down().for_each(|node| self.measure(node, shard));
+        branches.of(shard?, Instant::now()).cloned()
     }
 
     pub(super) fn branch_answered(&self, node: &Address) {

@@ -9,28 +9,22 @@ use crate::lock::lock;
 use crate::options::Timeout;
 use crate::routing::leaders::{Address, Hint, RoutesError};
 use crate::routing::shard_table::ShardKey;
+use crate::transport::connections::Try;
 use crate::transport::failure::{Cause, Failure, Silence};
-use crate::transport::rpc::Rpc;
+use crate::transport::rpc::{Rpc, Tried};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
-use weir_admission::ShardId;
 use weir_proto::v1::{RoutesRequest, RoutesResponse};
 
 /// The name of this module in log filters.
 pub(super) const LOG: &str = module_path!();
 
 impl Shared {
-    /// Sends one request to one node and waits at most `timeout` for its answer. Updates routes and circuit
+    /// Sends one request to one node and waits for its answer until the try's time is over. Updates routes and circuit
     /// breakers by the result.
-    pub(crate) async fn send<R: Rpc>(
-        &self,
-        shard: Option<ShardId>,
-        address: &Address,
-        message: &R,
-        timeout: Duration,
-    ) -> Result<R::Answer, Failure> {
-        let sent = self.send_past_breaker(shard, address, message, timeout);
+    pub(crate) async fn send<R: Rpc>(&self, shard: ShardKey, at: Try<'_>, message: &R) -> Tried<R> {
+        let sent = self.send_past_breaker(shard, at, message);
         let sent = sent.await.inspect_err(|it| self.note_failure(shard, it));
         if sent.is_ok() && message.commits() && shard.is_some() {
             self.shard_table.answered(shard, Instant::now());
@@ -41,20 +35,14 @@ impl Shared {
     /// Like [`Shared::send`], but an answer does not end an outage.
     pub(crate) async fn send_past_breaker<R: Rpc>(
         &self,
-        shard: Option<ShardId>,
-        address: &Address,
+        shard: ShardKey,
+        at: Try<'_>,
         message: &R,
-        timeout: Duration,
-    ) -> Result<R::Answer, Failure> {
-        let sent_at = Instant::now();
-        let sent = self.connections.send(address, message, sent_at, timeout);
-        match sent.await {
-            Ok(timed) => {
-                self.answered(address, message.commits());
-                Ok(timed.answer)
-            }
-            Err(failure) => Err(self.judge::<R>(shard, address, failure, sent_at, timeout)),
-        }
+    ) -> Tried<R> {
+        let sent = self.connections.send(at, message).await;
+        let timed = sent.map_err(|failure| self.judge::<R>(shard, at, failure))?;
+        self.answered(at.node, message.commits());
+        Ok(timed.answer)
     }
 
     /// Updates routes and circuit breakers after the decision of an ask that came `now`.
@@ -77,14 +65,8 @@ impl Shared {
     }
 
     /// Updates the routes after a try that has failed, and returns what that means for its caller.
-    pub(crate) fn judge<R: Rpc>(
-        &self,
-        shard: Option<ShardId>,
-        address: &Address,
-        failure: Failure,
-        sent_at: Instant,
-        timeout: Duration,
-    ) -> Failure {
+    pub(crate) fn judge<R: Rpc>(&self, shard: ShardKey, at: Try<'_>, failure: Failure) -> Failure {
+        let (address, sent_at, timeout) = (at.node, at.sent_at, at.timeout);
         // The connection has its own timer, which may fire first.
         let timed_out = failure.is_from_transport() && sent_at.elapsed() >= timeout;
         let is_in_crowd =
@@ -99,11 +81,8 @@ impl Shared {
             return self.failed::<R>(shard, address, failure);
         }
         // The time left of a decision is always a little less than all of it.
-        let whole = self
-            .options
-            .try_timeout
-            .shortest()
-            .min(self.options.answer_within.shortest());
+        let options = &self.options;
+        let whole = (options.try_timeout.shortest()).min(options.answer_within.shortest());
         if timeout < whole.min(FAIR_TRY_MIN).mul_f64(0.9) {
             return Failure::cut_short(timeout);
         }
@@ -112,29 +91,27 @@ impl Shared {
         if is_starved || is_in_crowd() {
             return self.slowed_by_crowd(shard, address, timeout);
         }
-        if !R::IS_URGENT
-            && (self.connections).bears_silence(address, sent_at, self.options.patience())
-        {
+        if !R::IS_URGENT && self.connections.bears_silence(at, options.patience()) {
             return Failure::timed_out(timeout).at(address);
         }
         if self.connections.unanswered(address, sent_at) {
             lock(&self.measurements).insist(address, shard);
             self.wake_background.notify_one();
         }
-        let adapts = matches!(self.options.try_timeout, Timeout::AtLeast(_));
+        let adapts = matches!(options.try_timeout, Timeout::AtLeast(_));
         // In a session, a late answer tells as much as a ping.
         let is_measured = self.connections.has_session(address);
-        if adapts
-            && !is_measured
-            && lock(&self.measurements).timed_out(address, shard, Instant::now())
-        {
-            self.wake_background.notify_one();
+        if adapts && !is_measured {
+            self.measure(address, shard);
         }
         self.failed::<R>(shard, address, Failure::timed_out(timeout))
     }
 
-    fn node_answered(&self, address: &Address) {
-        self.answered(address, false);
+    /// Has the background task measure the round trip to a node that did not answer, unless it did so a moment ago.
+    pub(super) fn measure(&self, node: &Address, shard: ShardKey) {
+        if lock(&self.measurements).timed_out(node, shard, Instant::now()) {
+            self.wake_background.notify_one();
+        }
     }
 
     fn answered(&self, address: &Address, has_committed: bool) {
@@ -153,12 +130,7 @@ impl Shared {
     }
 
     /// What a failure means for its caller. While the client has to wait before it leaves a node, the routes stay as they are.
-    fn failed<R: Rpc>(
-        &self,
-        shard: Option<ShardId>,
-        address: &Address,
-        failure: Failure,
-    ) -> Failure {
+    fn failed<R: Rpc>(&self, shard: ShardKey, address: &Address, failure: Failure) -> Failure {
         let wait = if !R::AT_BRANCH || R::IS_URGENT {
             None
         } else if let Cause::NotLeader(hint) = &failure.cause {
@@ -223,17 +195,13 @@ impl Shared {
     }
 
     /// Updates the routes after a failure.
-    fn learn_from(
-        &self,
-        shard: Option<ShardId>,
-        address: &Address,
-        mut failure: Failure,
-    ) -> Failure {
+    fn learn_from(&self, shard: ShardKey, address: &Address, mut failure: Failure) -> Failure {
         let now = Instant::now();
+        let leave = |penalty| lock(&self.routes).unanswered(shard, address, penalty, now);
         let routes_stale = match &mut failure.cause {
-            Cause::NotLeader(hint) => self.follow_hint(shard, address, hint, now),
+            Cause::NotLeader(hint) => self.follow_hint(shard, address, hint),
             Cause::Silent(Silence::Shard) => {
-                self.node_answered(address);
+                self.answered(address, false);
                 match shard {
                     // Cut off from its peers, it may not know about a new leader.
                     Some(shard) => _ = lock(&self.routes).not_leader(shard, address, None, now),
@@ -241,38 +209,34 @@ impl Shared {
                 }
                 true
             }
-            Cause::Silent(Silence::Node) => {
-                lock(&self.routes).unanswered(shard, address, PENALTY_BROKEN, now);
-                true
-            }
-            Cause::Silent(Silence::Session) => {
-                lock(&self.routes).unanswered(shard, address, 0, now);
-                true
-            }
-            Cause::Silent(Silence::Timeout) => {
-                lock(&self.routes).unanswered(shard, address, PENALTY_TIMEOUT, now);
-                // The node may only be slow. If it is gone, the next one names its successor.
-                !self.connections.has_session(address)
+            Cause::Silent(silence) => {
+                leave(match silence {
+                    Silence::Node => PENALTY_BROKEN,
+                    Silence::Timeout => PENALTY_TIMEOUT,
+                    Silence::Session | Silence::Shard => 0,
+                });
+                // After a timeout the node may only be slow. If it is gone, the next one names its successor.
+                *silence != Silence::Timeout || !self.connections.has_session(address)
             }
             Cause::Full => {
                 // The full node may be the only one that can answer, so most clients return to it; but it may no longer
                 // lead.
                 let try_another = shard.is_none() || self.rng.jitter() < FULL_TRIES_OTHER_NODE;
                 if try_another {
-                    lock(&self.routes).unanswered(shard, address, 0, now);
+                    leave(0);
                 }
                 try_another
             }
             Cause::Untrusted | Cause::Unconfirmed(_) => {
                 // Without a penalty: if it leads and were avoided, its shard would seem to be out.
-                self.node_answered(address);
-                lock(&self.routes).unanswered(shard, address, 0, now);
+                self.answered(address, false);
+                leave(0);
                 true
             }
             Cause::Shortage => {
                 self.shard_table.shortage(shard, &failure.message, now);
                 // The next node may be connected already, and may lead by now.
-                lock(&self.routes).unanswered(shard, address, 0, now);
+                leave(0);
                 false
             }
             Cause::CutShort | Cause::Crowd(_) => false,
@@ -282,7 +246,7 @@ impl Shared {
             | Cause::Late
             | Cause::Stale
             | Cause::Fault(_) => {
-                self.node_answered(address);
+                self.answered(address, false);
                 false
             }
         };
@@ -294,21 +258,15 @@ impl Shared {
     }
 
     /// Records that a node does not lead, and removes its hint unless that is to be followed at once. True if the routes may be stale.
-    fn follow_hint(
-        &self,
-        shard: Option<ShardId>,
-        address: &Address,
-        hint: &mut Option<Hint>,
-        now: Instant,
-    ) -> bool {
-        self.node_answered(address);
+    fn follow_hint(&self, shard: ShardKey, address: &Address, hint: &mut Option<Hint>) -> bool {
+        self.answered(address, false);
         let is_named_again =
             (hint.as_ref()).is_some_and(|it| self.connections.is_overdue(&it.address));
         if hint.as_ref().is_some_and(|hint| hint.address == *address) {
             self.connections.misdirected(address);
         }
         if let Some(shard) = shard
-            && !lock(&self.routes).not_leader(shard, address, hint.as_ref(), now)
+            && !lock(&self.routes).not_leader(shard, address, hint.as_ref(), Instant::now())
         {
             // There is no node to ask at once. Followers name a dead leader for a while, and it would
             // not help if a whole fleet searched without a pause.
@@ -336,11 +294,10 @@ impl Shared {
             return Ok(());
         }
         let address = self.node_for(None);
-        let sent_at = Instant::now();
-        let left = until.saturating_duration_since(sent_at);
-        let routes = self.send(None, &address, &RoutesRequest {}, left).await?;
-        self.shard_table
-            .latency(None, |it| it.measured(sent_at.elapsed()));
+        let at = Try::at(&address, until.saturating_duration_since(Instant::now()));
+        let routes = self.send(None, at, &RoutesRequest {}).await?;
+        let round_trip = at.sent_at.elapsed();
+        self.shard_table.latency(None, |it| it.measured(round_trip));
         let learned = self.learn(&routes);
         // Not earlier: the next caller would not see these routes, and fetch them again.
         drop(turn);

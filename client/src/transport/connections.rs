@@ -5,7 +5,7 @@ mod renewal;
 mod send;
 
 use self::renewal::Pings;
-pub(crate) use self::send::Sending;
+pub(crate) use self::send::{Sending, Try};
 use crate::Transport;
 use crate::call::wake_registry::WakeRegistry;
 use crate::limits::{
@@ -20,10 +20,11 @@ use crate::routing::leaders::Address;
 use crate::routing::patience::Patience;
 use crate::transport::credentials::{Channel, Dialer};
 use crate::transport::failure::Failure;
-use crate::transport::session::{CallFailure, Caller, Session, SessionEnd};
+use crate::transport::retry::doubled;
+use crate::transport::session::{CallFailure, Caller, Session};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -43,14 +44,14 @@ pub(crate) struct Connections {
     rng: Arc<ClientRng>,
     wakes: Arc<WakeRegistry>,
     hello: ClientHello,
+    /// The number of sessions that were opened.
+    sessions: AtomicU64,
     open: Mutex<Open>,
 }
 
 #[derive(Default)]
 struct Open {
     nodes: BTreeMap<Address, Connection>,
-    /// The number of the last session that was opened.
-    last_session: u64,
     patience: Patience,
     /// True if a node had a crowd when the client was last failed by one.
     has_met_crowd: bool,
@@ -71,11 +72,10 @@ struct Connection {
     pings: Pings,
     /// The session over this connection, once one was needed.
     session: Option<Session>,
-    /// Consecutive sessions that failed to open, and the last reason.
+    /// Consecutive sessions that failed to open.
     failures: u32,
-    failure: Option<Failure>,
-    /// No session is opened before this.
-    reopen_at: Instant,
+    /// Why the last of those failed, and the time before which no other is opened.
+    failure: Option<(Failure, Instant)>,
     /// The node does not support sessions; they are not tried again before this.
     unary_until: Option<Instant>,
     /// The node's departure state, which is shared with the sessions and kept when the connection is replaced.
@@ -105,6 +105,7 @@ impl Connections {
             rng,
             wakes,
             hello,
+            sessions: AtomicU64::new(0),
             open: Mutex::default(),
         }
     }
@@ -116,19 +117,18 @@ impl Connections {
         open: &'a mut Open,
         address: &Address,
         asked_at: Instant,
-    ) -> Result<(&'a mut Connection, &'a mut u64), Failure> {
+    ) -> Result<&'a mut Connection, Failure> {
         if open.nodes.len() >= NODES_MAX + SEEDS_MAX && !open.nodes.contains_key(address) {
             // No cluster is this large: most are addresses of nodes that left. Those in use are created again.
             open.nodes.clear();
         }
-        let connection = match open.nodes.entry(address.clone()) {
+        Ok(match open.nodes.entry(address.clone()) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
                 let channel = self.connect(address, open.has_met_crowd)?;
                 new.insert(Connection::new(channel, asked_at))
             }
-        };
-        Ok((connection, &mut open.last_session))
+        })
     }
 
     /// A connection that is opened on first use.
@@ -152,34 +152,26 @@ impl Connections {
     }
 
     /// The way into the connection's session, which is opened if necessary. The error says why there is none now.
-    fn caller(
-        &self,
-        connection: &mut Connection,
-        last_session: &mut u64,
-        now: Instant,
-    ) -> Result<Caller, CallFailure> {
+    fn caller(&self, connection: &mut Connection, now: Instant) -> Result<Caller, CallFailure> {
         if let Some(session) = &connection.session {
-            match session.end() {
-                None => return Ok(session.caller()),
-                Some(end) => {
-                    connection.session = None;
-                    connection.session_ended(end, &self.rng, now);
-                }
-            }
+            let Some(reason) = session.end_reason() else {
+                return Ok(session.caller());
+            };
+            connection.session_ended(reason, &self.rng, now);
         }
         if connection.unary_until.is_some_and(|until| now < until) {
             return Err(CallFailure::Unimplemented);
         }
-        if let Some(failure) = &connection.failure
-            && now < connection.reopen_at
+        if let Some((failure, reopen_at)) = &connection.failure
+            && now < *reopen_at
         {
             return Err(CallFailure::Failed(failure.clone()));
         }
-        *last_session += 1;
+        let id = self.sessions.fetch_add(1, Ordering::Relaxed) + 1;
         let channel = Channel::clone(&connection.channel);
         let _inside = self.runtime.enter();
         let (wakes, departure) = (self.wakes.clone(), connection.departure.clone());
-        let session = Session::open(*last_session, channel, self.hello.clone(), wakes, departure);
+        let session = Session::open(id, channel, self.hello.clone(), wakes, departure);
         Ok(connection.session.insert(session).caller())
     }
 
@@ -191,11 +183,19 @@ impl Connections {
     /// Records that another node answered than the one that has this address. The connection is dropped, so that the name is
     /// resolved again: it was made while the name led elsewhere, and would last as long as that node runs.
     pub(crate) fn misdirected(&self, address: &Address) {
+        self.drop_if(address, |it| it.created_at.elapsed() >= RENEW_MIN);
+    }
+
+    fn drop_if(&self, address: &Address, is_due: impl FnOnce(&Connection) -> bool) {
         let nodes = &mut lock(&self.open).nodes;
-        let is_due = |connection: &Connection| connection.created_at.elapsed() >= RENEW_MIN;
         if nodes.get(address).is_some_and(is_due) {
             nodes.remove(address);
         }
+    }
+
+    /// True if there is a connection to the node, and it passes the test.
+    fn has(&self, address: &Address, test: impl FnOnce(&Connection) -> bool) -> bool {
+        lock(&self.open).nodes.get(address).is_some_and(test)
     }
 
     /// Records that the node answered, and whether it had committed the request.
@@ -230,35 +230,27 @@ impl Connections {
 
     /// Records that a request has timed out. True if the client stays with the node all the same, because their session is open and
     /// most of its `patience` is left: a caller's next try comes only after a pause.
-    pub(crate) fn bears_silence(
-        &self,
-        address: &Address,
-        sent_at: Instant,
-        patience: Duration,
-    ) -> bool {
+    pub(crate) fn bears_silence(&self, at: Try<'_>, patience: Duration) -> bool {
         let mut open = lock(&self.open);
-        let Some(connection) = open.nodes.get_mut(address) else {
-            return false;
-        };
-        let since = *connection.missed_since.get_or_insert(sent_at);
-        connection.has_session() && since.elapsed() + LOCAL_RETRY_MAX / 2 < patience
+        open.nodes.get_mut(at.node).is_some_and(|connection| {
+            let since = *connection.missed_since.get_or_insert(at.sent_at);
+            connection.has_session() && since.elapsed() + LOCAL_RETRY_MAX / 2 < patience
+        })
     }
 
     /// True if the client has an open session with the node.
     pub(crate) fn has_session(&self, address: &Address) -> bool {
-        (lock(&self.open).nodes.get(address)).is_some_and(Connection::has_session)
+        self.has(address, Connection::has_session)
     }
 
     /// True if a request has timed out since the node's last answer, although their session is open.
     pub(crate) fn is_overdue(&self, address: &Address) -> bool {
-        let open = lock(&self.open);
-        (open.nodes.get(address)).is_some_and(|it| it.missed_since.is_some() && it.has_session())
+        self.has(address, |it| it.missed_since.is_some() && it.has_session())
     }
 
     /// True if the node's last session has ended, and it has opened no other.
     pub(crate) fn has_lost_session(&self, address: &Address) -> bool {
-        let open = lock(&self.open);
-        (open.nodes.get(address)).is_some_and(|it| lock(&it.departure).has_no_session())
+        self.has(address, |it| lock(&it.departure).has_no_session())
     }
 
     /// True if a connection to the node was made, or at least tried.
@@ -268,8 +260,7 @@ impl Connections {
 
     /// True if the node has a crowd of clients, by its last hello.
     pub(crate) fn is_crowded(&self, address: &Address) -> bool {
-        let open = lock(&self.open);
-        (open.nodes.get(address)).is_some_and(|it| lock(&it.departure).is_crowded())
+        self.has(address, |it| lock(&it.departure).is_crowded())
     }
 
     /// True if the client has just left a node with a crowd.
@@ -309,32 +300,26 @@ impl Connection {
             session: None,
             failures: 0,
             failure: None,
-            reopen_at: now,
             unary_until: None,
             departure: Arc::default(),
         }
     }
 
     fn has_session(&self) -> bool {
-        (self.session.as_ref()).is_some_and(|it| it.was_open() && it.end().is_none())
+        (self.session.as_ref()).is_some_and(|it| it.was_open() && it.end_reason().is_none())
     }
 
     /// Notes that the connection's session has ended, and sets when the next one may be opened.
-    fn session_ended(&mut self, end: SessionEnd, rng: &ClientRng, now: Instant) {
-        match end.reason {
+    fn session_ended(&mut self, reason: CallFailure, rng: &ClientRng, now: Instant) {
+        let was_open = self.session.take().is_some_and(|it| it.was_open());
+        match reason {
             CallFailure::Unimplemented => self.unary_until = Some(now + UNARY_FOR),
             // The session worked, so it ended for its own reasons: the next one may open at once.
-            CallFailure::Failed(_) if end.was_open => {
-                self.failures = 0;
-                self.failure = None;
-            }
+            CallFailure::Failed(_) if was_open => (self.failures, self.failure) = (0, None),
             CallFailure::Failed(failure) => {
-                let pause = REOPEN_MIN
-                    .saturating_mul(1 << self.failures.min(10))
-                    .min(REOPEN_MAX);
+                let pause = doubled(REOPEN_MIN, self.failures).min(REOPEN_MAX);
                 self.failures = self.failures.saturating_add(1);
-                self.failure = Some(failure);
-                self.reopen_at = now + rng.between(pause / 2, pause);
+                self.failure = Some((failure, now + rng.between(pause / 2, pause)));
             }
         }
     }

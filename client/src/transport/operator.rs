@@ -3,7 +3,7 @@
 //! There are dozens of them. Only their encoding and decoding is generic, so that tonic's call and the retries are compiled once
 //! for all, and not for each in every crate that sends it.
 
-use super::rpc::{Rpc, too_old};
+use super::rpc::{Rpc, Unary, too_old};
 use crate::limits::ANSWER_BYTES_MAX;
 use crate::{Channel, wire};
 use bytes::Bytes;
@@ -59,11 +59,8 @@ impl Rpc for EncodedRequest {
         self.method.commits
     }
 
-    fn send(
-        request: Request<Self>,
-        channel: Channel,
-    ) -> impl Future<Output = Result<Response<Opaque>, Status>> + Send {
-        call(request, channel)
+    async fn send(request: Request<Self>, channel: Channel) -> Unary<Opaque> {
+        call(request, channel).await
     }
 }
 
@@ -75,10 +72,7 @@ impl<R: OperatorRpc> Rpc for R {
         R::METHOD.commits
     }
 
-    async fn send(
-        request: Request<Self>,
-        channel: Channel,
-    ) -> Result<Response<<R as OperatorRpc>::Answer>, Status> {
+    async fn send(request: Request<Self>, channel: Channel) -> Unary<<R as OperatorRpc>::Answer> {
         let answer = call(request.map(|it| it.encoded()), channel).await?;
         let decoded = R::decode_answer(answer.get_ref())?;
         Ok(answer.map(|_| decoded))

@@ -135,10 +135,13 @@ impl RetryState {
 
 /// The pause after `pauses` others: doubles from [`BACKOFF_MIN`] to [`BACKOFF_MAX`]; half of it is jitter.
 pub(crate) fn backoff(pauses: u32, jitter: u32) -> Duration {
-    let full = BACKOFF_MIN
-        .saturating_mul(1 << pauses.min(10))
-        .min(BACKOFF_MAX);
+    let full = doubled(BACKOFF_MIN, pauses).min(BACKOFF_MAX);
     jittered(full / 2, full, jitter)
+}
+
+/// A pause that was doubled so many times, but at most ten.
+pub(crate) fn doubled(pause: Duration, times: u32) -> Duration {
+    pause.saturating_mul(1 << times.min(10))
 }
 
 /// A pause that a node has named, and up to half as much again, so that those whom it refused together do not return together.

@@ -5,14 +5,20 @@
 use crate::Channel;
 use crate::call::CheckedCall;
 use crate::limits::ANSWER_BYTES_MAX;
+use crate::transport::failure::Failure;
 use crate::transport::retry::Purpose;
-use std::future::Future;
 use std::sync::Arc;
 use tonic::{Code, Request, Response, Status};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::frame::{Answer, AskAnswer, AskNumbers, Operation, SessionMessage};
 use weir_proto::v1::admission_service_client::AdmissionServiceClient;
 use weir_proto::v1::{self, session_answer};
+
+/// What a unary call returns.
+pub(crate) type Unary<A> = Result<Response<A>, Status>;
+
+/// The result of a try of the request `R`.
+pub(crate) type Tried<R> = Result<<R as Rpc>::Answer, Failure>;
 
 /// A request that knows its service, its method and its answer type.
 pub(crate) trait Rpc: Clone + Send + Sync + 'static {
@@ -32,7 +38,7 @@ pub(crate) trait Rpc: Clone + Send + Sync + 'static {
     fn send(
         request: Request<Self>,
         channel: Channel,
-    ) -> impl Future<Output = Result<Response<Self::Answer>, Status>> + Send;
+    ) -> impl Future<Output = Unary<Self::Answer>> + Send;
 
     /// True if the request can be sent in a session.
     const IN_SESSIONS: bool = false;
@@ -78,17 +84,12 @@ impl Rpc for Ask {
     type Answer = AskAnswer;
     const IN_SESSIONS: bool = true;
 
-    fn send(
-        mut request: Request<Self>,
-        channel: Channel,
-    ) -> impl Future<Output = Result<Response<AskAnswer>, Status>> + Send {
+    async fn send(mut request: Request<Self>, channel: Channel) -> Unary<AskAnswer> {
         if let Some(traceparent) = request.get_ref().call.traceparent.as_deref().cloned() {
             request.metadata_mut().insert("traceparent", traceparent);
         }
-        Rpc::send(
-            request.map(|it| it.numbers.put_into(it.call.ask())),
-            channel,
-        )
+        let request = request.map(|it| it.numbers.put_into(it.call.ask()));
+        Rpc::send(request, channel).await
     }
 
     fn is_unary(&self) -> bool {
@@ -112,10 +113,7 @@ impl Rpc for v1::AdmitRequest {
     type Answer = AskAnswer;
     const IN_SESSIONS: bool = true;
 
-    async fn send(
-        mut request: Request<Self>,
-        channel: Channel,
-    ) -> Result<Response<AskAnswer>, Status> {
+    async fn send(mut request: Request<Self>, channel: Channel) -> Unary<AskAnswer> {
         // After a unary call there is no stream to send a wake on.
         request.get_mut().wake = false;
         let mut client =
@@ -142,17 +140,14 @@ macro_rules! rpc {
         $(, urgent $is_urgent:literal)?
         $(, purpose $purpose:ident)?
         $(, in sessions $kind:ident)?;)*) => {$(
-        impl $crate::transport::rpc::Rpc for $crate::wire::$request {
-            type Answer = $crate::wire::$answer;
+        impl Rpc for v1::$request {
+            type Answer = v1::$answer;
             $(const MUST_ARRIVE: bool = $must_arrive;)?
             $(const IS_URGENT: bool = $is_urgent;)?
             $(const PURPOSE: Purpose = Purpose::$purpose;)?
 
-            async fn send(
-                request: tonic::Request<Self>,
-                channel: $crate::Channel,
-            ) -> Result<tonic::Response<Self::Answer>, tonic::Status> {
-                let mut client = $client::new(channel).max_decoding_message_size($crate::limits::ANSWER_BYTES_MAX);
+            async fn send(request: Request<Self>, channel: Channel) -> Unary<Self::Answer> {
+                let mut client = $client::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
                 client.$method(request).await
             }
 
@@ -164,11 +159,9 @@ macro_rules! rpc {
                 }
 
                 fn read(answer: Answer) -> Option<Self::Answer> {
-                    if let Answer::Other(Some(answer)) = answer && let session_answer::Answer::$kind(answer) = *answer {
-                        Some(answer)
-                    } else {
-                        None
-                    }
+                    let Answer::Other(answer) = answer else { return None };
+                    let session_answer::Answer::$kind(answer) = *answer? else { return None };
+                    Some(answer)
                 }
             )?
         }

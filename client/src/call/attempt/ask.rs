@@ -14,7 +14,7 @@ use crate::lock::lock;
 use crate::routing::leaders::Address;
 use crate::routing::shard_table::Outlook;
 use crate::routing::window::Standing;
-use crate::transport::connections::Sending;
+use crate::transport::connections::{Sending, Try};
 use crate::transport::failure::{Cause, Failure, Silence};
 use crate::transport::rpc::Ask;
 use crate::transport::session::Timed;
@@ -121,8 +121,13 @@ impl AttemptDriver {
         let shared = &self.owner.shared;
         let node = shared.node_serving::<Ask>(decision.shard);
         lock(&shared.counts).asks += 1;
+        let at = Try {
+            node: &node,
+            sent_at: decision.asked_at,
+            timeout,
+        };
         Ok(SentAsk {
-            sending: (shared.connections).begin(&node, &request, decision.asked_at, timeout),
+            sending: shared.connections.begin(at, &request),
             node,
             window,
             request,
@@ -136,11 +141,14 @@ impl AttemptDriver {
         let (shard, asked_at) = (decision.shard, decision.asked_at);
         let (shared, node, timeout) = (&self.owner.shared, &sent.node, sent.timeout);
         let straggler = sent.sending.straggler();
-        let answer =
-            (shared.connections).finish(sent.sending, node, &sent.request, asked_at, timeout);
+        let at = Try {
+            node,
+            sent_at: asked_at,
+            timeout,
+        };
         let answer = tokio::select! {
             biased;
-            answer = answer => answer,
+            answer = shared.connections.finish(sent.sending, at, &sent.request) => answer,
             // Tries that began in a silence may be long, and must not delay the mode.
             () = shared.shard_table.until_out(shard), if decision.slot.is_some() => {
                 self.state.mark_in_doubt();
@@ -149,7 +157,7 @@ impl AttemptDriver {
         };
         let failure = match answer {
             Ok(timed) => return self.handle_answer(decision, node, sent.window, timed),
-            Err(failure) => shared.judge::<Ask>(shard, node, failure, asked_at, timeout),
+            Err(failure) => shared.judge::<Ask>(shard, at, failure),
         };
         shared.note_failure(shard, &failure);
         shared.ask_failed(shard, node, &failure);

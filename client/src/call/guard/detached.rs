@@ -8,6 +8,8 @@ use crate::call::{check_amounts, target_name};
 use crate::clock::{micros, since_epoch};
 use crate::limits::RETRY_MAX;
 use crate::provider::Response;
+use crate::shared::Destination;
+use crate::transport::failure::Failure;
 use crate::{Client, Error, Grant, Handle};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -130,8 +132,7 @@ impl Client {
             }
         }
         let shared = &self.owner.shared;
-        let until = Instant::now() + RETRY_MAX;
-        let answer = shared.deliver(&target, &request, until).await?;
+        let answer = shared.deliver(&target, &request).await?;
         let ignored = shared.ignored_names.note(&request, &answer);
         Ok((Receipt::of(&answer, &ignored), Some(answer)))
     }
@@ -166,7 +167,9 @@ impl Client {
             response.headers.retain(|name, _| counts_tokens(name));
         }
         let request = ReportRequest { calls: vec![call] };
-        let answer = shared.deliver(&target, &request, until).await?;
+        let (leader, timeout) = (Destination::Target(target), shared.options.try_timeout);
+        let sent = shared.deliver_on(&leader, &request, timeout, until, false);
+        let answer = sent.await.map_err(Failure::into_error)?;
         let ignored = shared.ignored_names.note_report(&request, &answer);
         let settlement = match answer.statuses().next() {
             Some(ReportStatus::Charged | ReportStatus::Settled) => Settlement::Applied,

@@ -25,7 +25,7 @@ use crate::call::attempt::AttemptDriver;
 use crate::call::prepaid::PrepaidCall;
 use crate::call::upstreams::UpstreamName;
 use crate::client::Owner;
-use crate::limits::{EXTEND_EVERY, RETRY_MAX};
+use crate::limits::EXTEND_EVERY;
 use crate::lock::lock;
 use crate::outage::local_share::LocalSlots;
 use crate::outage::ungated::UngatedCall;
@@ -382,8 +382,7 @@ impl Guard {
             }
         };
         let shared = &self.0.owner.shared;
-        let until = Instant::now() + RETRY_MAX;
-        let answer = shared.deliver(&self.0.target, &request, until).await?;
+        let answer = shared.deliver(&self.0.target, &request).await?;
         Ok(match answer.status() {
             ExtendStatus::Extended => Extension::Extended {
                 expires_in: Duration::from_micros(answer.expires_in_us),

@@ -9,6 +9,7 @@ use crate::limits::{
 };
 use crate::lock::lock;
 use crate::routing::leaders::Address;
+use crate::transport::retry::doubled;
 use crate::transport::session::Session;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -66,7 +67,7 @@ impl Connections {
 
     /// True if the node's present connection was made after `at`.
     pub(crate) fn is_newer(&self, address: &Address, at: Instant) -> bool {
-        (lock(&self.open).nodes.get(address)).is_some_and(|it| it.created_at > at)
+        self.has(address, |it| it.created_at > at)
     }
 
     /// Replaces the node's connection if several tries and a ping have gone unanswered, and nothing else has come.
@@ -78,22 +79,14 @@ impl Connections {
         let Some(connection) = connection.filter(|it| it.is_dead(patience, now)) else {
             return;
         };
-        match self.connect(address, is_in_crowd) {
-            Ok(channel) => {
-                *connection = Connection {
-                    reconnects: connection.reconnects.saturating_add(1),
-                    departure: connection.departure.clone(),
-                    pings: Pings {
-                        due_at: None,
-                        ..connection.pings
-                    },
-                    ..Connection::new(channel, now)
-                };
-            }
-            Err(_) => {
-                open.nodes.remove(address);
-            }
-        }
+        let Ok(channel) = self.connect(address, is_in_crowd) else {
+            open.nodes.remove(address);
+            return;
+        };
+        let replaced = std::mem::replace(connection, Connection::new(channel, now));
+        connection.reconnects = replaced.reconnects.saturating_add(1);
+        connection.departure = replaced.departure;
+        connection.pings.last = replaced.pings.last;
     }
 }
 
@@ -120,8 +113,7 @@ impl Connection {
         let life_min = if self.reconnects == 0 && is_established {
             Duration::ZERO
         } else {
-            let doublings = self.reconnects.saturating_sub(1).min(10);
-            RENEW_MIN.saturating_mul(1 << doublings).min(RENEW_MAX)
+            doubled(RENEW_MIN, self.reconnects.saturating_sub(1)).min(RENEW_MAX)
         };
         self.unanswered >= TRIES_PER_CONNECTION_MAX
             && self.pings.due_at.is_some_and(|at| at <= now)

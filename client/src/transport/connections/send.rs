@@ -25,6 +25,29 @@ use weir_proto::frame::{Answer, AskAnswer};
 /// Stands for the session of an ask that is forwarded instead. Real sessions are numbered from 1.
 const FORWARDING: u64 = u64::MAX;
 
+/// One try of a request: where it goes, and when its time begins and ends.
+#[derive(Clone, Copy)]
+pub(crate) struct Try<'a> {
+    pub(crate) node: &'a Address,
+    pub(crate) sent_at: Instant,
+    pub(crate) timeout: Duration,
+}
+
+impl Try<'_> {
+    /// A try whose time begins now.
+    pub(crate) fn at(node: &Address, timeout: Duration) -> Try<'_> {
+        let sent_at = Instant::now();
+        Try {
+            node,
+            sent_at,
+            timeout,
+        }
+    }
+}
+
+/// The answer to a try, with the time at which it was handed to the transport.
+type Answered<R> = Result<Timed<<R as Rpc>::Answer>, Failure>;
+
 /// A request between [`Connections::begin`] and [`Connections::finish`].
 pub(crate) enum Sending {
     InSession(SessionCall, Arc<Channel>),
@@ -62,29 +85,19 @@ impl<A> Timed<A> {
 }
 
 impl Connections {
-    /// Sends one request to one node, over its session if possible, and waits for the answer until `timeout` after
-    /// `asked_at`.
+    /// Sends one request to one node, over its session if possible, and waits for the answer until the try's time is over.
     pub(crate) fn send<R: Rpc>(
         &self,
-        address: &Address,
+        at: Try<'_>,
         message: &R,
-        asked_at: Instant,
-        timeout: Duration,
-    ) -> impl Future<Output = Result<Timed<R::Answer>, Failure>> {
-        let sending = self.begin(address, message, asked_at, timeout);
-        self.finish(sending, address, message, asked_at, timeout)
+    ) -> impl Future<Output = Answered<R>> {
+        self.finish(self.begin(at, message), at, message)
     }
 
     /// The part of [`Connections::send`] that needs no waiting.
-    pub(crate) fn begin<R: Rpc>(
-        &self,
-        address: &Address,
-        message: &R,
-        asked_at: Instant,
-        timeout: Duration,
-    ) -> Sending {
+    pub(crate) fn begin<R: Rpc>(&self, at: Try<'_>, message: &R) -> Sending {
         let mut open = lock(&self.open);
-        let (connection, last_session) = match self.connection(&mut open, address, asked_at) {
+        let connection = match self.connection(&mut open, at.node, at.sent_at) {
             Ok(found) => found,
             Err(failure) => return Sending::Failed(Box::new(failure)),
         };
@@ -97,15 +110,15 @@ impl Connections {
             }
             None
         } else {
-            Some(self.caller(connection, last_session, asked_at))
+            Some(self.caller(connection, at.sent_at))
         };
         let channel = connection.channel.clone();
         drop(open);
-        match caller.map(|it| it?.call(message, asked_at + timeout)) {
+        match caller.map(|it| it?.call(message, at.sent_at + at.timeout)) {
             Some(Ok(call)) => Sending::InSession(call, channel),
             None | Some(Err(CallFailure::Unimplemented)) => Sending::Unary(channel),
             Some(Err(CallFailure::Failed(failure))) => {
-                Sending::Failed(Box::new(self.explain(failure, address, &channel)))
+                Sending::Failed(Box::new(self.explain(failure, at.node, &channel)))
             }
         }
     }
@@ -113,32 +126,23 @@ impl Connections {
     /// The rest, with the same arguments.
     pub(crate) async fn finish<R: Rpc>(
         &self,
-        sending: Sending,
-        address: &Address,
+        sent: Sending,
+        at: Try<'_>,
         message: &R,
-        asked_at: Instant,
-        timeout: Duration,
-    ) -> Result<Timed<R::Answer>, Failure> {
-        let channel = match sending {
+    ) -> Answered<R> {
+        let channel = match sent {
             Sending::Failed(failure) => return Err(*failure),
             Sending::Unary(channel) => channel,
-            Sending::InSession(call, channel) => match call.reply(asked_at, timeout).await {
+            Sending::InSession(call, channel) => match call.reply(at.sent_at, at.timeout).await {
                 Ok(timed) => return Timed::read::<R>(timed).ok_or_else(Failure::invalid_answer),
-                Err(CallFailure::Failed(it)) => return Err(self.explain(it, address, &channel)),
+                Err(CallFailure::Failed(it)) => return Err(self.explain(it, at.node, &channel)),
                 Err(CallFailure::Unimplemented) => channel,
             },
         };
         let is_forwarded = self.is_forwarded::<R>();
         // Boxed, or the future of every caller would have room for it, also in a session.
-        let sent = Box::pin(send_unary(
-            &channel,
-            message,
-            is_forwarded,
-            asked_at,
-            timeout,
-        ))
-        .await;
-        sent.map_err(|failure| self.explain(failure, address, &channel))
+        let sent = Box::pin(send_unary(&channel, at, message, is_forwarded)).await;
+        sent.map_err(|failure| self.explain(failure, at.node, &channel))
     }
 
     /// Turns forwarding on or off, and returns whether it was on.
@@ -169,13 +173,7 @@ impl Connections {
             return failure;
         }
         if shortage::can_start_thread() {
-            let nodes = &mut lock(&self.open).nodes;
-            if nodes
-                .get(address)
-                .is_some_and(|it| Arc::ptr_eq(&it.channel, channel))
-            {
-                nodes.remove(address);
-            }
+            self.drop_if(address, |it| Arc::ptr_eq(&it.channel, channel));
         }
         Failure {
             may_have_happened: failure.may_have_happened,
@@ -200,32 +198,31 @@ fn has_ended(channel: &Channel) -> bool {
     matches!(ready, Poll::Ready(Err(_)))
 }
 
-/// Makes a unary call, and waits for the answer until `timeout` after `asked_at`.
+/// Makes a unary call, and waits for the answer until the try's time is over.
 async fn send_unary<R: Rpc>(
     channel: &Channel,
+    at: Try<'_>,
     message: &R,
-    is_forwarded: bool,
-    asked_at: Instant,
-    timeout: Duration,
-) -> Result<Timed<R::Answer>, Failure> {
+    forward: bool,
+) -> Answered<R> {
+    let until = at.sent_at + at.timeout;
     let handed_at = Moment::now();
-    let left = (asked_at + timeout).saturating_duration_since(handed_at.instant());
+    let left = until.saturating_duration_since(handed_at.instant());
     let mut request = Request::new(message.clone());
-    if is_forwarded {
-        request
-            .metadata_mut()
-            .insert(FORWARD_HEADER, MetadataValue::from_static("1"));
+    if forward {
+        let on = MetadataValue::from_static("1");
+        request.metadata_mut().insert(FORWARD_HEADER, on);
     }
     // Lets the node drop the work when the caller has stopped waiting. In whole milliseconds the header repeats, and
     // HTTP/2 sends it as an index.
     let left_ms = u64::try_from(left.as_micros().div_ceil(1_000)).unwrap_or(u64::MAX);
     request.set_timeout(Duration::from_millis(left_ms));
-    match tokio::time::timeout_at(asked_at + timeout, R::send(request, channel.clone())).await {
+    match tokio::time::timeout_at(until, R::send(request, channel.clone())).await {
         Ok(Ok(response)) => Ok(Timed {
             handed_at,
             answer: response.into_inner(),
         }),
         Ok(Err(status)) => Err(Failure::of(&status)),
-        Err(_) => Err(Failure::timed_out(timeout)),
+        Err(_) => Err(Failure::timed_out(at.timeout)),
     }
 }

@@ -49,15 +49,6 @@ struct Shared {
     finished: Notify,
 }
 
-/// How a session ended.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SessionEnd {
-    /// The error for calls that come too late.
-    pub(crate) reason: CallFailure,
-    /// True if the node had sent its hello.
-    pub(crate) was_open: bool,
-}
-
 impl Session {
     /// Opens a session over `channel` in the background. Calls may be made at once. Must be called inside a
     /// tokio runtime.
@@ -93,15 +84,12 @@ impl Session {
 
     /// When the node has last sent anything in this session.
     pub(crate) fn received_at(&self) -> Option<Instant> {
-        lock(&self.shared.queue).received_at()
+        lock(&self.shared.queue).received_at
     }
 
-    /// How the session ended, if it has.
-    pub(crate) fn end(&self) -> Option<SessionEnd> {
-        let queue = lock(&self.shared.queue);
-        let reason = queue.end_reason()?.clone();
-        let was_open = queue.was_open();
-        Some(SessionEnd { reason, was_open })
+    /// The error for further calls, once the session has ended.
+    pub(crate) fn end_reason(&self) -> Option<CallFailure> {
+        lock(&self.shared.queue).ended.clone()
     }
 }
 

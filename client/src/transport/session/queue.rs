@@ -64,9 +64,9 @@ pub(super) struct OperationQueue {
     /// The node's limits; `None` until its hello has arrived. Nothing is sent before that.
     limits: Option<Limits>,
     /// When something was last received from the node.
-    received_at: Option<Instant>,
+    pub(super) received_at: Option<Instant>,
     /// The error for further calls, once the session has ended.
-    ended: Option<CallFailure>,
+    pub(super) ended: Option<CallFailure>,
     pub(super) calls: Slots,
     /// When the session's timer fires: no later than the timeout of any call that it watches.
     alarm_at: Option<Instant>,
@@ -186,17 +186,10 @@ impl OperationQueue {
         self.retired && self.calls.is_empty()
     }
 
-    /// The error for further calls, once the session has ended.
-    pub(super) fn end_reason(&self) -> Option<&CallFailure> {
-        self.ended.as_ref()
-    }
-
     /// The stage of an operation whose caller, which arrived at `since`, has stopped waiting.
     pub(super) fn stage(&self, sequence: u64, since: Instant) -> Stage {
-        if let Some(in_flight) = self
-            .position(sequence)
-            .and_then(|at| self.in_flight.get(at))
-        {
+        let position = self.position(sequence);
+        if let Some(in_flight) = position.and_then(|at| self.in_flight.get(at)) {
             return Stage::Sent(in_flight.handed_at.instant());
         }
         match self.received_at {
@@ -224,11 +217,6 @@ impl OperationQueue {
     /// True if the node has sent its hello.
     pub(super) fn was_open(&self) -> bool {
         self.limits.is_some()
-    }
-
-    /// When the node has last sent anything.
-    pub(super) fn received_at(&self) -> Option<Instant> {
-        self.received_at
     }
 
     /// The next frame, if operations are queued and the node has room for them.
@@ -320,15 +308,12 @@ impl OperationQueue {
 
     /// The node ends the session and has performed nothing after `last`.
     pub(super) fn goodbye(&mut self, last: u64, failure: &Failure) {
+        let unsent = CallFailure::Failed(failure.clone());
         let performed = (self.in_flight).partition_point(|it| it.call.sequence <= last);
         for InFlight { call, .. } in self.in_flight.drain(performed..) {
-            let failure = CallFailure::Failed(failure.clone());
-            self.calls.reply(call, Err(failure));
+            self.calls.reply(call, Err(unsent.clone()));
         }
-        self.end(
-            CallFailure::Failed(failure.clone()),
-            "the node said goodbye",
-        );
+        self.end(unsent, "the node said goodbye");
     }
 
     /// Ends the session. Operations not yet sent fail with `unsent`; those in flight may have been performed.

@@ -48,7 +48,11 @@ pub(super) async fn run(watch: Watch, channel: Channel, hello: ClientHello) {
             CallFailure::Unimplemented,
             "the node does not support sessions",
         ),
-        Some(Err(status)) => queue.end(unsent(&status), &describe(&status)),
+        Some(Err(status)) => {
+            let (code, message) = (status.code().description(), status.message());
+            let described = format!("the session ended: {code}: {message}");
+            queue.end(unsent(&status), &described);
+        }
         None => queue.end(unsent(&Status::cancelled(RETIRED)), RETIRED),
     }
     wake_writer(queue);
@@ -64,13 +68,12 @@ impl Watch {
         loop {
             let alarm_at = lock(&shared.queue).alarm_at();
             let moved = shared.alarm_moved.notified();
-            match alarm_at {
-                None => moved.await,
-                Some(at) => {
-                    if tokio::time::timeout_at(at, moved).await.is_err() {
-                        lock(&shared.queue).ring();
-                    }
-                }
+            let Some(at) = alarm_at else {
+                moved.await;
+                continue;
+            };
+            if tokio::time::timeout_at(at, moved).await.is_err() {
+                lock(&shared.queue).ring();
             }
         }
     }
@@ -80,14 +83,6 @@ impl Drop for Watch {
     fn drop(&mut self) {
         lock(&self.0.queue).stop_watching(u64::MAX);
     }
-}
-
-fn describe(status: &Status) -> String {
-    format!(
-        "the session ended: {}: {}",
-        status.code().description(),
-        status.message()
-    )
 }
 
 /// The failure of an operation that the node did not accept.
@@ -147,7 +142,7 @@ impl Stream for Outgoing {
         if let Some(frame) = queue.next_frame(Moment::now()) {
             return Poll::Ready(Some(frame));
         }
-        if queue.end_reason().is_some() {
+        if queue.ended.is_some() {
             return Poll::Ready(None);
         }
         queue.writer = Some(context.waker().clone());
