@@ -1,10 +1,13 @@
 //! The client's answers as Python objects.
 
+use crate::Value;
+use crate::client::Owner;
 use crate::guard::Guard;
+use crate::operation::Convert;
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::{PyString, PyType};
-use weir_client::{Cancellation, Deferral, Origin, OverloadStats, PrepaidStats, Settlement, Stats};
+use weir_client::{Cancellation, Deferral, Origin, Settlement, Stats};
 
 /// Keeps a deferred call's place in the queue. As text, or pickled, it serves in any process.
 #[pyclass(frozen, eq, hash, module = "weir_client")]
@@ -44,11 +47,7 @@ impl<'py> Instance<'py> {
         class.call_method1("__new__", (&class,)).map(Instance)
     }
 
-    pub(crate) fn with(
-        self,
-        field: &str,
-        value: impl IntoPyObject<'py>,
-    ) -> PyResult<Instance<'py>> {
+    pub(crate) fn with(self, field: &str, value: impl IntoPyObject<'py>) -> PyResult<Self> {
         // As a frozen dataclass sets its own fields.
         let object = self.0.py().get_type::<PyAny>();
         object.call_method1("__setattr__", (&self.0, field, value))?;
@@ -56,26 +55,18 @@ impl<'py> Instance<'py> {
     }
 }
 
+/// A list of what `convert` makes of each item.
+pub(crate) fn list<T>(py: Python<'_>, items: Vec<T>, convert: Convert<T>) -> PyResult<Value<'_>> {
+    let all = items.into_iter().map(|it| convert(py, it));
+    all.collect::<PyResult<Vec<_>>>()?.into_bound_py_any(py)
+}
+
 /// What an ask returns. A rejection is raised.
-pub(crate) enum Decision {
-    Admitted(Guard),
-    Deferred(Deferral),
-}
-
-impl<'py> IntoPyObject<'py> for Decision {
-    type Target = PyAny;
-    type Output = Bound<'py, PyAny>;
-    type Error = PyErr;
-
-    fn into_pyobject(self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        match self {
-            Decision::Admitted(guard) => guard.into_bound_py_any(py),
-            Decision::Deferred(it) => Ok(deferral(py, it)?.0),
-        }
-    }
-}
-
-fn deferral(py: Python<'_>, deferral: Deferral) -> PyResult<Instance<'_>> {
+pub(crate) fn decision(py: Python<'_>, decision: Result<Guard, Deferral>) -> PyResult<Value<'_>> {
+    let deferral = match decision {
+        Ok(guard) => return guard.into_bound_py_any(py),
+        Err(deferral) => deferral,
+    };
     let origin = match deferral.origin {
         Origin::Cluster => "cluster",
         Origin::Overloaded => "overloaded",
@@ -83,22 +74,21 @@ fn deferral(py: Python<'_>, deferral: Deferral) -> PyResult<Instance<'_>> {
         Origin::NoAnswer => "no_answer",
         Origin::LocalShare => "local_share",
     };
-    Instance::of(py, "Deferral")?
+    let object = Instance::of(py, "Deferral")?
         .with("retry_in", deferral.retry_in.as_secs_f64())?
         .with("ticket", Ticket(deferral.ticket))?
         .with("origin", origin)?
         .with("earliest_in", deferral.earliest_in.as_secs_f64())?
         .with("place", deferral.place)?
         .with("place_until", deferral.place_until.as_secs_f64())?
-        .with("limit", deferral.limit)
+        .with("limit", deferral.limit)?;
+    Ok(object.0)
 }
 
-pub(crate) fn stats(
-    py: Python<'_>,
-    stats: Stats,
-    prepaid: PrepaidStats,
-    overload: OverloadStats,
-) -> PyResult<Bound<'_, PyAny>> {
+pub(crate) fn stats<'py>(py: Python<'py>, owner: &Owner) -> PyResult<Value<'py>> {
+    let mut stats = owner.client.stats();
+    stats.releases_pending += owner.releases.len() as u64;
+    let (prepaid, overload) = (owner.client.prepaid_stats(), owner.client.overload_stats());
     // Does not compile if a counter is missing.
     macro_rules! copy {
         ($($field:ident)*) => {{

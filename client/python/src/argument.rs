@@ -1,7 +1,7 @@
 //! Reads Python values, with errors that name the argument.
 
-use crate::error;
 use crate::limits::SECONDS_MAX;
+use crate::{Value, error};
 use pyo3::exceptions::PyOverflowError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyDelta, PyMapping, PyString};
@@ -16,32 +16,23 @@ pub(crate) struct Argument<'py> {
     field: &'static str,
     /// Where in the argument the value is, as in `["tokens"]`; empty for the whole.
     path: String,
-    pub(crate) value: Bound<'py, PyAny>,
+    pub(crate) value: Value<'py>,
 }
 
 impl<'py> Argument<'py> {
-    pub(crate) fn new(field: &'static str, value: Bound<'py, PyAny>) -> Argument<'py> {
-        Argument {
-            field,
-            path: String::new(),
-            value,
-        }
+    pub(crate) fn new(field: &'static str, value: Value<'py>) -> Argument<'py> {
+        let path = String::new();
+        Argument { field, path, value }
     }
 
-    fn part(&self, path: String, value: Bound<'py, PyAny>) -> Argument<'py> {
-        Argument {
-            field: self.field,
-            path,
-            value,
-        }
+    fn part(&self, path: String, value: Value<'py>) -> Argument<'py> {
+        let field = self.field;
+        Argument { field, path, value }
     }
 
     /// An attribute, without which this is not the `expected` kind of object.
     pub(crate) fn attribute(&self, field: &'static str, expected: &str) -> PyResult<Argument<'py>> {
-        let value = self
-            .value
-            .getattr(field)
-            .map_err(|_| self.wrong_type(expected))?;
+        let value = self.of_kind(expected, self.value.getattr(field))?;
         Ok(Argument::new(field, value))
     }
 
@@ -55,13 +46,8 @@ impl<'py> Argument<'py> {
     }
 
     /// Passes the value to a method of a builder, unless it is `None`.
-    pub(crate) fn apply<B, T>(
-        &self,
-        read: Read<'py, T>,
-        builder: B,
-        set: fn(B, T) -> B,
-    ) -> PyResult<B> {
-        Ok(self.optional(read)?.into_iter().fold(builder, set))
+    pub(crate) fn apply<B, T>(&self, read: Read<'py, T>, to: B, set: fn(B, T) -> B) -> PyResult<B> {
+        Ok(self.optional(read)?.into_iter().fold(to, set))
     }
 
     pub(crate) fn text(&self) -> PyResult<String> {
@@ -87,18 +73,13 @@ impl<'py> Argument<'py> {
     }
 
     pub(crate) fn file(&self) -> PyResult<PathBuf> {
-        self.value.extract().map_err(|_| self.wrong_type("a path"))
+        self.of_kind("a path", self.value.extract())
     }
 
     pub(crate) fn texts(&self) -> PyResult<Vec<String>> {
-        let items: Vec<Bound<'py, PyAny>> = self
-            .value
-            .extract()
-            .map_err(|_| self.wrong_type("a list of str"))?;
-        let items = items.into_iter().enumerate();
-        items
-            .map(|(at, item)| self.part(format!("[{at}]"), item).text())
-            .collect()
+        let items: Vec<Value<'py>> = self.of_kind("a list of str", self.value.extract())?;
+        let text = |(at, item)| self.part(format!("[{at}]"), item).text();
+        items.into_iter().enumerate().map(text).collect()
     }
 
     pub(crate) fn choice<T: Clone>(&self, choices: &[(&str, T)]) -> PyResult<T> {
@@ -111,7 +92,7 @@ impl<'py> Argument<'py> {
     }
 
     pub(crate) fn flag(&self) -> PyResult<bool> {
-        self.value.extract().map_err(|_| self.wrong_type("a bool"))
+        self.of_kind("a bool", self.value.extract())
     }
 
     pub(crate) fn units(&self) -> PyResult<u64> {
@@ -158,10 +139,7 @@ impl<'py> Argument<'py> {
         if self.value.is_none() {
             return Ok(Vec::new());
         }
-        let mapping = self
-            .value
-            .cast::<PyMapping>()
-            .map_err(|_| self.wrong_type("a mapping"))?;
+        let mapping = self.of_kind("a mapping", self.value.cast::<PyMapping>())?;
         let items = mapping.items()?.iter().map(|item| {
             let name = self.part(" key".into(), item.get_item(0)?).text()?;
             let value = read(&self.part(format!("[{name:?}]"), item.get_item(1)?))?;
@@ -172,6 +150,11 @@ impl<'py> Argument<'py> {
 
     pub(crate) fn invalid(&self, expected: &str) -> PyErr {
         self.error("Invalid", expected)
+    }
+
+    /// What was `read` of the value, which fails only if that is not of the `expected` kind.
+    fn of_kind<T, E>(&self, expected: &str, read: Result<T, E>) -> PyResult<T> {
+        read.map_err(|_| self.wrong_type(expected))
     }
 
     fn wrong_type(&self, expected: &str) -> PyErr {

@@ -1,13 +1,12 @@
 //! The client and its turns.
 
-use crate::answer::{self, Decision};
 use crate::argument::Argument;
 use crate::guard::Guard;
-use crate::operation::{Convert, Operation};
+use crate::operation::{Convert, Operation, as_is};
 use crate::provider::Response;
 use crate::runtime::{ProcessLocal, Runtime, spare_descriptors, tracker};
 use crate::tenant::{self, adjustment, list};
-use crate::{error, key, plain, request};
+use crate::{Value, answer, error, key, plain, request};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use std::sync::Arc;
@@ -15,13 +14,13 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::TaskTracker;
 use weir_client::limits::DRAIN_MAX;
-use weir_client::{Answer, Error, OptionsError};
+use weir_client::{Answer, Deferral, Error, OptionsError};
 
 /// What the operations and guards of one client share.
 #[derive(Clone)]
 pub(crate) struct Owner {
     pub(crate) runtime: Runtime,
-    client: weir_client::Client,
+    pub(crate) client: weir_client::Client,
     /// As a list for people.
     seeds: Arc<str>,
     /// Releases on their way. After `answer_within` they move to the Rust client's bounded queue.
@@ -32,14 +31,17 @@ pub(crate) struct Owner {
 
 impl Owner {
     /// An operation that the mode can refuse. The error then names the seeds, since a wrong one looks like an outage.
-    pub(crate) fn ask<T, F>(self, ask: impl FnOnce(Owner) -> F) -> Operation
+    pub(crate) fn ask<T: 'static, F>(
+        self,
+        to: Convert<T>,
+        ask: impl FnOnce(Owner) -> F,
+    ) -> Operation
     where
-        T: for<'py> IntoPyObject<'py> + 'static,
         F: Future<Output = Result<T, Error>> + Send + 'static,
     {
         let (runtime, seeds) = (self.runtime, self.seeds.clone());
         let answer = Box::pin(ask(self));
-        Operation::new(runtime, async move {
+        Operation::new(runtime, to, async move {
             let mut answer = answer.await;
             if let Err(Error::Unavailable { message, .. }) = &mut answer {
                 *message += &format!(" (seeds: {seeds})");
@@ -48,10 +50,10 @@ impl Owner {
         })
     }
 
-    fn decision(self, answer: Answer) -> Result<Decision, Error> {
+    fn decision(self, answer: Answer) -> Result<Result<Guard, Deferral>, Error> {
         match answer {
-            Answer::Admitted(guard) => Ok(Decision::Admitted(Guard::new(self, guard))),
-            Answer::Deferred(deferral) => Ok(Decision::Deferred(deferral)),
+            Answer::Admitted(guard) => Ok(Ok(Guard::new(self, guard))),
+            Answer::Deferred(deferral) => Ok(Err(deferral)),
             Answer::Rejected(rejection) => Err(rejection.into()),
         }
     }
@@ -69,7 +71,7 @@ impl Owner {
 
 /// Checks the arguments of `Client` without starting a thread, since the process may still fork.
 #[pyfunction]
-pub(crate) fn check_options(seeds: Bound<'_, PyAny>, options: &Bound<'_, PyAny>) -> PyResult<()> {
+pub(crate) fn check_options(seeds: Value<'_>, options: &Value<'_>) -> PyResult<()> {
     let seeds = Argument::new("seeds", seeds).texts()?;
     match weir_client::Client::new(request::options(&seeds, options)?) {
         Ok(_) | Err(OptionsError::NoRuntime) => Ok(()),
@@ -79,20 +81,16 @@ pub(crate) fn check_options(seeds: Bound<'_, PyAny>, options: &Bound<'_, PyAny>)
 
 /// Why no client was made: `OSError` if the files of its options could not be read for lack of a file descriptor.
 fn refusal(py: Python<'_>, wrong: &OptionsError) -> PyErr {
-    let is_of_a_file = matches!(
-        wrong,
-        OptionsError::Range {
-            option: "ca" | "cert" | "key",
-            ..
-        }
-    );
+    let files = ["ca", "cert", "key"];
+    let is_of_a_file =
+        matches!(wrong, OptionsError::Range { option, .. } if files.contains(option));
     match spare_descriptors(usize::from(is_of_a_file)) {
         Ok(()) => error::of_options(py, wrong),
         Err(shortage) => shortage.into(),
     }
 }
 
-fn names(target: Bound<'_, PyAny>, tenant: Bound<'_, PyAny>) -> PyResult<(String, String)> {
+fn names(target: Value<'_>, tenant: Value<'_>) -> PyResult<(String, String)> {
     let target = Argument::new("target", target).text()?;
     Ok((target, Argument::new("tenant", tenant).name()?))
 }
@@ -102,18 +100,8 @@ fn names(target: Bound<'_, PyAny>, tenant: Bound<'_, PyAny>) -> PyResult<(String
 pub(crate) struct Client(ProcessLocal<Owner>);
 
 impl Client {
-    /// The operation that makes a request with the Rust client.
-    fn run<T, F>(&self, request: impl FnOnce(weir_client::Client) -> F) -> PyResult<Operation>
-    where
-        T: for<'py> IntoPyObject<'py> + 'static,
-        F: Future<Output = Result<T, Error>> + Send + 'static,
-    {
-        let client = self.0.get()?.client.clone();
-        Ok(Operation::new(self.0.runtime, request(client)))
-    }
-
-    /// Like [`Client::run`], for an answer that becomes a Python object by `convert`.
-    fn run_as<T: 'static, F>(
+    /// The operation that makes a request with the Rust client. Its answer becomes a Python object by `convert`.
+    fn run<T: 'static, F>(
         &self,
         convert: Convert<T>,
         request: impl FnOnce(weir_client::Client) -> F,
@@ -122,18 +110,14 @@ impl Client {
         F: Future<Output = Result<T, Error>> + Send + 'static,
     {
         let request = request(self.0.get()?.client.clone());
-        Ok(Operation::converted(self.0.runtime, request, convert))
+        Ok(Operation::new(self.0.runtime, convert, request))
     }
 }
 
 #[pymethods]
 impl Client {
     #[new]
-    fn new(
-        runtime: &Runtime,
-        seeds: Bound<'_, PyAny>,
-        options: &Bound<'_, PyAny>,
-    ) -> PyResult<Client> {
+    fn new(runtime: &Runtime, seeds: Value<'_>, options: &Value<'_>) -> PyResult<Client> {
         let seeds = Argument::new("seeds", seeds).texts()?;
         let (py, options) = (options.py(), request::options(&seeds, options)?);
         let client = runtime.enter(|| weir_client::Client::new(options));
@@ -148,20 +132,16 @@ impl Client {
     }
 
     /// Runs on the caller's thread alone, and without a future.
-    fn start_prepaid(
-        &self,
-        call: &Bound<'_, PyAny>,
-        fields: Option<&Bound<'_, PyDict>>,
-    ) -> Option<Guard> {
+    fn start_prepaid(&self, call: &Value<'_>, fields: Option<&Bound<'_, PyDict>>) -> Option<Guard> {
         let (call, owner) = (plain::call(call, fields)?, self.0.get().ok()?);
         let guard = owner.runtime.enter(|| owner.client.start_prepaid(&call))?;
         Some(Guard::new(owner.clone(), guard))
     }
 
-    fn admit(&self, call: Bound<'_, PyAny>, traceparent: Option<String>) -> PyResult<Operation> {
+    fn admit(&self, call: Value<'_>, traceparent: Option<String>) -> PyResult<Operation> {
         let (call, _) = request::call(call, traceparent)?;
         let owner = self.0.get()?.clone();
-        Ok(owner.ask(|owner| async move {
+        Ok(owner.ask(as_is, |owner| async move {
             let guard = owner.client.admit_wait(&call).await?;
             Ok(Guard::new(owner, guard))
         }))
@@ -170,9 +150,9 @@ impl Client {
     /// Asks without wakes, because the `retry_in` of a call that can be woken is no time for an engine's timer.
     fn try_admit(
         &self,
-        call: Bound<'_, PyAny>,
-        ticket: Option<Bound<'_, PyAny>>,
-        wait: Bound<'_, PyAny>,
+        call: Value<'_>,
+        ticket: Option<Value<'_>>,
+        wait: Value<'_>,
         traceparent: Option<String>,
     ) -> PyResult<Operation> {
         let (mut call, deadline) = request::call(call, traceparent)?;
@@ -180,7 +160,7 @@ impl Client {
         let wait = Argument::new("wait", wait).duration()?;
         let wait = deadline.map_or(wait, |deadline| deadline.min(wait));
         let owner = self.0.get()?.clone();
-        Ok(owner.ask(|owner| async move {
+        Ok(owner.ask(answer::decision, |owner| async move {
             let begun = Instant::now();
             let mut answer = owner.client.try_admit(&call, ticket).await?;
             while let Answer::Deferred(deferral) = &answer
@@ -199,8 +179,8 @@ impl Client {
 
     fn turn(
         &self,
-        call: Bound<'_, PyAny>,
-        ticket: Option<Bound<'_, PyAny>>,
+        call: Value<'_>,
+        ticket: Option<Value<'_>>,
         traceparent: Option<String>,
     ) -> PyResult<Turn> {
         let (py, (call, _)) = (call.py(), request::call(call, traceparent)?);
@@ -211,25 +191,25 @@ impl Client {
         Ok(Turn(ProcessLocal::new(self.0.runtime, (owner, turn))))
     }
 
-    fn cancel(&self, call: Bound<'_, PyAny>, ticket: Bound<'_, PyAny>) -> PyResult<Operation> {
+    fn cancel(&self, call: Value<'_>, ticket: Value<'_>) -> PyResult<Operation> {
         let ((call, _), ticket) = (request::call(call, None)?, request::ticket(ticket)?);
-        self.run(
-            |client| async move { client.cancel(&call, ticket).await.map(answer::cancellation) },
-        )
+        self.run(as_is, async move |client| {
+            client.cancel(&call, ticket).await.map(answer::cancellation)
+        })
     }
 
     fn release(
         &self,
-        target: Bound<'_, PyAny>,
-        grant: Bound<'_, PyAny>,
-        outcome: Bound<'_, PyAny>,
-        actual: Bound<'_, PyAny>,
+        target: Value<'_>,
+        grant: Value<'_>,
+        outcome: Value<'_>,
+        actual: Value<'_>,
     ) -> PyResult<Operation> {
         let target = Argument::new("target", target).text()?;
         let handle = request::handle(grant)?;
         let has_connection_failed = request::has_connection_failed(&outcome)?;
         let (outcome, actual) = (request::outcome(outcome)?, request::actual(actual)?);
-        self.run(|client| async move {
+        self.run(as_is, async move |client| {
             if has_connection_failed {
                 let settled = client.connection_failed(&target, handle).await;
                 return settled.map(answer::settlement);
@@ -241,109 +221,99 @@ impl Client {
 
     fn release_response(
         &self,
-        target: Bound<'_, PyAny>,
-        grant: Bound<'_, PyAny>,
+        target: Value<'_>,
+        grant: Value<'_>,
         response: &Response,
         ended: bool,
-        actual: Bound<'_, PyAny>,
+        actual: Value<'_>,
     ) -> PyResult<Operation> {
         let target = Argument::new("target", target).text()?;
         let (handle, actual) = (request::handle(grant)?, request::actual(actual)?);
         let response = response.take(ended)?;
-        self.run(|client| async move {
+        self.run(as_is, async move |client| {
             let settled = client.settle_response(&target, handle, response, actual);
             Ok(answer::settlement(settled.await?.receipt.settlement))
         })
     }
 
-    fn resume(&self, target: Bound<'_, PyAny>, grant: Bound<'_, PyAny>) -> PyResult<Guard> {
+    fn resume(&self, target: Value<'_>, grant: Value<'_>) -> PyResult<Guard> {
         let (py, target) = (target.py(), Argument::new("target", target).text()?);
         let (owner, grant) = (self.0.get()?.clone(), request::grant(grant)?);
         let guard = owner.runtime.enter(|| owner.client.resume(&target, grant));
         Ok(Guard::new(owner, guard.map_err(|it| error::of(py, it))?))
     }
 
-    fn quota(&self, query: &Bound<'_, PyAny>) -> PyResult<Operation> {
+    fn quota(&self, query: &Value<'_>) -> PyResult<Operation> {
         let query = tenant::query(query)?;
-        self.run_as(
-            tenant::quota,
-            |client| async move { client.quota(query).await },
-        )
+        self.run(tenant::quota, async move |client| client.quota(query).await)
     }
 
-    fn update_tenant(&self, update: &Bound<'_, PyAny>) -> PyResult<Operation> {
+    fn update_tenant(&self, update: &Value<'_>) -> PyResult<Operation> {
         let update = tenant::Update::of(update)?;
-        self.run_as(tenant::terms, |client| update.send(client))
+        self.run(tenant::terms, |client| update.send(client))
     }
 
-    fn adjust(&self, given: &Bound<'_, PyAny>) -> PyResult<Operation> {
+    fn adjust(&self, given: &Value<'_>) -> PyResult<Operation> {
         let given = adjustment::read(given)?;
-        self.run_as(adjustment::adjusted, |client| async move {
+        self.run(adjustment::adjusted, async move |client| {
             client.adjust(given).await
         })
     }
 
-    fn adjustments(
-        &self,
-        target: Bound<'_, PyAny>,
-        tenant: Bound<'_, PyAny>,
-    ) -> PyResult<Operation> {
+    fn adjustments(&self, target: Value<'_>, tenant: Value<'_>) -> PyResult<Operation> {
         let (target, tenant) = names(target, tenant)?;
-        self.run_as(adjustment::list, |client| async move {
+        self.run(adjustment::list, async move |client| {
             client.adjustments(&target, &tenant).await
         })
     }
 
-    fn tenants(&self, query: &Bound<'_, PyAny>) -> PyResult<Operation> {
+    fn tenants(&self, query: &Value<'_>) -> PyResult<Operation> {
         let query = list::query(query)?;
-        self.run_as(
-            list::page,
-            |client| async move { client.tenants(query).await },
-        )
+        self.run(list::page, async move |client| client.tenants(query).await)
     }
 
-    fn members(&self, target: Bound<'_, PyAny>, tenant: Bound<'_, PyAny>) -> PyResult<Operation> {
+    fn members(&self, target: Value<'_>, tenant: Value<'_>) -> PyResult<Operation> {
         let (target, tenant) = names(target, tenant)?;
-        self.run_as(list::members, |client| async move {
+        self.run(list::members, async move |client| {
             client.tenant_members(&target, &tenant).await
         })
     }
 
     fn delete_tenant(
         &self,
-        target: Bound<'_, PyAny>,
-        tenant: Bound<'_, PyAny>,
-        drop_credit: Bound<'_, PyAny>,
+        target: Value<'_>,
+        tenant: Value<'_>,
+        drop_credit: Value<'_>,
     ) -> PyResult<Operation> {
         let (target, tenant) = names(target, tenant)?;
         let drop_credit = Argument::new("drop_credit", drop_credit).flag()?;
-        self.run(|client| async move { client.delete_tenant(&target, &tenant, drop_credit).await })
+        self.run(as_is, async move |client| {
+            client.delete_tenant(&target, &tenant, drop_credit).await
+        })
     }
 
-    fn reset_limit(
-        &self,
-        target: Bound<'_, PyAny>,
-        limit: Bound<'_, PyAny>,
-    ) -> PyResult<Operation> {
+    fn reset_limit(&self, target: Value<'_>, limit: Value<'_>) -> PyResult<Operation> {
         let target = Argument::new("target", target).text()?;
         let limit = Argument::new("limit", limit).text()?;
-        self.run(|client| async move { client.reset_limit(&target, &limit).await })
+        self.run(as_is, async move |client| {
+            client.reset_limit(&target, &limit).await
+        })
     }
 
-    fn create_key(&self, given: &Bound<'_, PyAny>) -> PyResult<Operation> {
+    fn create_key(&self, given: &Value<'_>) -> PyResult<Operation> {
         let given = key::read(given)?;
-        self.run_as(key::created, |client| async move {
+        self.run(key::created, async move |client| {
             client.create_key(&given).await
         })
     }
 
     fn keys(&self) -> PyResult<Operation> {
-        self.run_as(key::list, |client| async move { client.keys().await })
+        self.run(key::list, async move |client| client.keys().await)
     }
 
-    fn revoke_key(&self, text: Bound<'_, PyAny>, is_name: bool) -> PyResult<Operation> {
+    fn revoke_key(&self, text: Value<'_>, is_name: bool) -> PyResult<Operation> {
         let text = Argument::new(if is_name { "name" } else { "id" }, text).text()?;
-        self.run_as(key::list, |client| async move {
+        self.run(key::list, async move |client| {
             if is_name {
                 client.revoke_keys_of(&text).await
             } else {
@@ -352,13 +322,12 @@ impl Client {
         })
     }
 
-    fn priorities(&self, target: Bound<'_, PyAny>) -> PyResult<Operation> {
+    fn priorities(&self, target: Value<'_>) -> PyResult<Operation> {
         let target = Argument::new("target", target).text()?;
-        self.run(|client| async move {
+        self.run(as_is, async move |client| {
             let policy = client.get_target(&target).await?.policy.unwrap_or_default();
-            Ok(Vec::from_iter(
-                policy.priorities.into_iter().map(|it| it.name),
-            ))
+            let names = policy.priorities.into_iter().map(|it| it.name);
+            Ok(Vec::from_iter(names))
         })
     }
 
@@ -376,19 +345,13 @@ impl Client {
         self.0.get().is_ok_and(|owner| owner.client.bills_calls())
     }
 
-    fn stats<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let owner = self.0.get()?;
-        let mut stats = owner.client.stats();
-        stats.releases_pending += owner.releases.len() as u64;
-        let (prepaid, overload) = (owner.client.prepaid_stats(), owner.client.overload_stats());
-        answer::stats(py, stats, prepaid, overload)
+    fn stats<'py>(&self, py: Python<'py>) -> PyResult<Value<'py>> {
+        answer::stats(py, self.0.get()?)
     }
 
     fn flush(&self) -> PyResult<Operation> {
-        Ok(Operation::unit(
-            self.0.runtime,
-            self.0.get()?.clone().flush(),
-        ))
+        let owner = self.0.get()?.clone();
+        Ok(Operation::unit(owner.runtime, owner.flush()))
     }
 
     /// Starts a flush that `Runtime.drain` waits for.
@@ -413,7 +376,9 @@ pub(crate) struct Turn(ProcessLocal<(Owner, Arc<Mutex<weir_client::Turn>>)>);
 impl Turn {
     fn try_admit(&self) -> PyResult<Operation> {
         let (owner, turn) = self.0.get()?.clone();
-        Ok(owner.ask(|owner| async move { owner.decision(turn.lock().await.try_admit().await?) }))
+        Ok(owner.ask(answer::decision, |owner| async move {
+            owner.decision(turn.lock().await.try_admit().await?)
+        }))
     }
 
     fn near(&self) -> PyResult<Operation> {

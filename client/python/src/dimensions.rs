@@ -65,10 +65,8 @@ impl Dimensions {
 fn counted_by(policy: Policy) -> BTreeSet<String> {
     let limited = policy.limits.into_iter().map(|it| it.dimension);
     let scoped = policy.scoped_limits.into_iter().map(|it| it.dimension);
-    let prices = policy
-        .prices
-        .into_values()
-        .flat_map(|it| it.values.into_values());
+    let tables = policy.prices.into_values();
+    let prices = tables.flat_map(|it| it.values.into_values());
     let priced = prices.flat_map(|it| it.pico_usd.into_keys());
     let followed = policy.provider_limits.into_iter().map(|it| it.dimension);
     let usual = ["requests", "tokens", "input_tokens", "output_tokens"].map(str::to_owned);

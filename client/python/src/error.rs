@@ -4,39 +4,6 @@ use crate::answer::Instance;
 use pyo3::prelude::*;
 use weir_client::{Error, OptionsError, QueueFullCause, RejectReason, Rejection};
 
-/// The fields with which the message of an invalid request can begin, and their names in Python.
-const FIELDS: [(&str, &str); 29] = [
-    ("grant", "grant"),
-    ("target", "target"),
-    ("tenant", "tenant"),
-    ("priority", "priority"),
-    ("admission_id", "id"),
-    ("cost", "cost"),
-    ("cost_max", "cost_max"),
-    ("labels", "labels"),
-    ("upstreams", "upstreams"),
-    ("avoid", "avoid"),
-    ("affinity", "affinity"),
-    ("tier", "tier"),
-    ("caps", "caps"),
-    ("reset", "reset"),
-    ("actual", "actual"),
-    ("dimension", "dimension"),
-    ("service_tier", "service_tier"),
-    ("id", "id"),
-    ("add", "add"),
-    ("charge", "charge"),
-    ("refund", "refund"),
-    ("billing_day", "billing_day"),
-    ("value_caps", "member_caps"),
-    ("all_values", "all_values"),
-    ("drop_credit", "drop_credit"),
-    ("limit", "limit"),
-    ("prefix", "prefix"),
-    ("page_size", "page_size"),
-    ("page_token", "page_token"),
-];
-
 pub(crate) fn of(py: Python<'_>, error: Error) -> PyErr {
     raised(exception(py, &error))
 }
@@ -83,24 +50,20 @@ fn exception<'py>(py: Python<'py>, error: &Error) -> PyResult<Instance<'py>> {
 fn rejected<'py>(exception: Instance<'py>, rejection: &Rejection) -> PyResult<Instance<'py>> {
     let (field, retryable) = match rejection.reason {
         RejectReason::NeverFits => (Some("cost"), false),
-        RejectReason::QueueFull => (None, true),
-        RejectReason::TenantQueueFull => (None, true),
+        RejectReason::QueueFull | RejectReason::TenantQueueFull => (None, true),
         RejectReason::Deadline => (Some("deadline"), false),
         RejectReason::IdConflict => (Some("id"), false),
-        RejectReason::Stale => (None, false),
-        RejectReason::Other => (None, false),
+        RejectReason::Stale | RejectReason::Other => (None, false),
     };
     let retry_in = Some(rejection.earliest_in).filter(|it| !it.is_zero());
+    let ask_again_in = rejection.ask_again_in();
     exception
         .with("reason", rejection.reason.as_str())?
         .with("field", field)?
         .with("retryable", retryable)?
         .with("retry_in", retry_in.map(|it| it.as_secs_f64()))?
         .with("cause", rejection.cause().map(QueueFullCause::as_str))?
-        .with(
-            "ask_again_in",
-            rejection.ask_again_in().map(|it| it.as_secs_f64()),
-        )?
+        .with("ask_again_in", ask_again_in.map(|it| it.as_secs_f64()))?
         .with("spent", rejection.is_spent())?
         .with("credit", rejection.needs_top_up())?
         .with("restored", rejection.is_restored())?
@@ -110,9 +73,16 @@ fn rejected<'py>(exception: Instance<'py>, rejection: &Rejection) -> PyResult<In
         .with("cost", rejection.cost)
 }
 
-fn field_of(message: &str) -> Option<&'static str> {
-    let first = message.split([' ', '[']).next()?;
-    FIELDS
-        .iter()
-        .find_map(|(wire, python)| (*wire == first).then_some(*python))
+/// The field with which the message of an invalid request begins, by its name in Python.
+fn field_of(message: &str) -> Option<&str> {
+    match message.split([' ', '[']).next()? {
+        "admission_id" => Some("id"),
+        "value_caps" => Some("member_caps"),
+        same @ ("grant" | "target" | "tenant" | "priority" | "cost" | "cost_max" | "labels"
+        | "upstreams" | "avoid" | "affinity" | "tier" | "caps" | "reset" | "actual"
+        | "dimension" | "service_tier" | "id" | "add" | "charge" | "refund"
+        | "billing_day" | "all_values" | "drop_credit" | "limit" | "prefix"
+        | "page_size" | "page_token") => Some(same),
+        _ => None,
+    }
 }

@@ -1,10 +1,10 @@
 //! A grant, and its release.
 
 use crate::client::Owner;
-use crate::operation::Operation;
+use crate::operation::{Operation, as_is};
 use crate::provider::Response;
 use crate::runtime::ProcessLocal;
-use crate::{error, plain, request};
+use crate::{Value, error, plain, request};
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
@@ -55,31 +55,28 @@ type Released = (Receipt, Option<ResponseReceipt>);
 
 impl Guard {
     pub(crate) fn new(owner: Owner, guard: weir_client::Guard) -> Guard {
-        let (charged, ungated) = (guard.charged().clone(), guard.is_ungated());
-        let prepaid = guard.is_prepaid();
-        let would_hold = guard.would_hold().map(str::to_owned);
-        let remaining = Vec::from_iter(guard.remaining().iter().cloned().map(|it| {
+        let remaining = guard.remaining().iter().cloned().map(|it| {
             let resets_in = it.resets_in.map(|time| time.as_secs_f64());
             (it.limit, it.dimension, it.cap, it.remaining, resets_in)
-        }));
-        let upstream = guard.upstream().map(str::to_owned);
-        let handle = guard.handle();
-        let held = Held {
-            owner,
-            guard: RwLock::new(Some(guard)),
-            answer: OnceLock::new(),
-        };
+        });
         Guard {
-            held: ProcessLocal::new(held.owner.runtime, Arc::new(held)),
             released: AtomicBool::new(false),
             is_refused: AtomicBool::new(false),
-            charged,
-            ungated,
-            prepaid,
-            would_hold,
-            remaining,
-            upstream,
-            handle,
+            charged: guard.charged().clone(),
+            ungated: guard.is_ungated(),
+            prepaid: guard.is_prepaid(),
+            would_hold: guard.would_hold().map(str::to_owned),
+            remaining: remaining.collect(),
+            upstream: guard.upstream().map(str::to_owned),
+            handle: guard.handle(),
+            held: ProcessLocal::new(
+                owner.runtime,
+                Arc::new(Held {
+                    owner,
+                    guard: RwLock::new(Some(guard)),
+                    answer: OnceLock::new(),
+                }),
+            ),
         }
     }
 
@@ -94,7 +91,7 @@ impl Guard {
             let message = format!("the call has no {part} yet: settle it first");
             return Err(PyRuntimeError::new_err(message));
         }
-        Ok(Operation::new(self.held.runtime, async move {
+        Ok(Operation::new(self.held.runtime, as_is, async move {
             let _answered = held.guard.read().await;
             Ok(read(held.answer.get()))
         }))
@@ -119,11 +116,8 @@ impl Guard {
             Ok(())
         });
         // The first poll checks the arguments and queues the release, ahead of the caller's next ask.
-        match runtime.enter(|| {
-            release
-                .as_mut()
-                .poll(&mut Context::from_waker(Waker::noop()))
-        }) {
+        let mut context = Context::from_waker(Waker::noop());
+        match runtime.enter(|| release.as_mut().poll(&mut context)) {
             Poll::Ready(result) => result.map_err(|it| error::of(py, it))?,
             Poll::Pending => runtime.spawn(async {
                 if let Err(error) = release.await {
@@ -161,12 +155,7 @@ impl Guard {
     }
 
     /// Does not wait for the answer: a finished call must not be delayed, nor its release lost to a cancellation.
-    fn release(
-        &self,
-        py: Python<'_>,
-        outcome: Bound<'_, PyAny>,
-        actual: Bound<'_, PyAny>,
-    ) -> PyResult<()> {
+    fn release(&self, py: Python<'_>, outcome: Value<'_>, actual: Value<'_>) -> PyResult<()> {
         if request::has_connection_failed(&outcome)? {
             return self.end(py, |guard| async move {
                 Ok((guard.connection_failed_with_receipt().await?, None))
@@ -197,7 +186,7 @@ impl Guard {
         py: Python<'_>,
         response: &Response,
         ended: bool,
-        actual: Option<Bound<'_, PyAny>>,
+        actual: Option<Value<'_>>,
     ) -> PyResult<()> {
         let actual = actual.map(request::actual).transpose()?.unwrap_or_default();
         if self.released() {
@@ -241,15 +230,11 @@ impl Guard {
     fn renew_within(&self, within_ms: u64) -> PyResult<Operation> {
         let held = self.held.get()?.clone();
         self.released.store(true, Ordering::Relaxed);
-        Ok(held.owner.clone().ask(|owner| async move {
-            let guard = held
-                .guard
-                .write()
-                .await
-                .take()
-                .ok_or_else(|| Error::Invalid {
-                    message: "grant has ended, and cannot be renewed".to_owned(),
-                })?;
+        Ok(held.owner.clone().ask(as_is, |owner| async move {
+            let Some(guard) = held.guard.write().await.take() else {
+                let message = "grant has ended, and cannot be renewed".to_owned();
+                return Err(Error::Invalid { message });
+            };
             let renewed = timeout(Duration::from_millis(within_ms), guard.renew()).await;
             Ok(renewed.ok().transpose()?.map(|it| Guard::new(owner, it)))
         }))
@@ -270,7 +255,7 @@ impl Guard {
 
     fn extend(&self) -> PyResult<Operation> {
         let held = self.held.get()?.clone();
-        Ok(Operation::new(self.held.runtime, async move {
+        Ok(Operation::new(self.held.runtime, as_is, async move {
             let Some(guard) = &*held.guard.read().await else {
                 return Ok(None);
             };

@@ -1,14 +1,14 @@
 //! Virtual keys, between Python and the Rust client.
 
-use crate::answer::Instance;
+use crate::Value;
+use crate::answer::{self, Instance};
 use crate::argument::Argument;
-use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 use std::time::SystemTime;
 use weir_client::{KeyInfo, NewKey};
 
-pub(crate) fn read(given: &Bound<'_, PyAny>) -> PyResult<NewKey> {
+pub(crate) fn read(given: &Value<'_>) -> PyResult<NewKey> {
     let field = |name| given.get_item(name).map(|it| Argument::new(name, it));
     let mut key = NewKey::new(field("name")?.name()?);
     key = field("tenant")?.apply(Argument::name, key, NewKey::tenant)?;
@@ -20,17 +20,15 @@ pub(crate) fn read(given: &Bound<'_, PyAny>) -> PyResult<NewKey> {
     Ok(key)
 }
 
-pub(crate) fn created(py: Python<'_>, key: weir_client::Key) -> PyResult<Bound<'_, PyAny>> {
+pub(crate) fn created(py: Python<'_>, key: weir_client::Key) -> PyResult<Value<'_>> {
     let key = instance(py, "Key", key.info)?
         .with("secret", key.secret)?
         .with("warnings", PyTuple::new(py, key.warnings)?)?;
     Ok(key.0)
 }
 
-pub(crate) fn list(py: Python<'_>, keys: Vec<KeyInfo>) -> PyResult<Bound<'_, PyAny>> {
-    let all = keys.into_iter();
-    let all = all.map(|it| instance(py, "KeyInfo", it).map(|key| key.0));
-    all.collect::<PyResult<Vec<_>>>()?.into_bound_py_any(py)
+pub(crate) fn list(py: Python<'_>, keys: Vec<KeyInfo>) -> PyResult<Value<'_>> {
+    answer::list(py, keys, |py, it| Ok(instance(py, "KeyInfo", it)?.0))
 }
 
 /// An object of `KeyInfo` or of a subclass, with the fields that they share.

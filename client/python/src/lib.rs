@@ -38,6 +38,9 @@ mod _native {
     const __version__: &str = env!("CARGO_PKG_VERSION");
 }
 
+/// Any Python object.
+type Value<'py> = pyo3::Bound<'py, pyo3::PyAny>;
+
 /// Locks a mutex whose value is valid at every moment, even after a panic.
 fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex

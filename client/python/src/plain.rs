@@ -2,6 +2,7 @@
 //!
 //! It runs no Python code and raises nothing. Whatever else it meets, valid or not, is `None`, and left to `request`.
 
+use crate::Value;
 use crate::limits::{SECONDS_MAX, UNITS_MAX};
 use pyo3::intern;
 use pyo3::prelude::*;
@@ -9,8 +10,6 @@ use pyo3::types::{PyBool, PyDict, PyFloat, PyInt, PyString};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use weir_client::Call;
-
-type Value<'py> = Bound<'py, PyAny>;
 
 /// The arguments of a `Call` beside its target and id that are read here.
 const FIELDS: [&str; 6] = [
@@ -35,18 +34,12 @@ pub(crate) fn call(given: &Value<'_>, fields: Option<&Bound<'_, PyDict>>) -> Opt
         return None;
     }
     let (py, field) = (given.py(), |name| given.getattr(name).ok());
-    if !field(intern!(py, "with_remaining"))?.is(&*PyBool::new(py, false)) {
-        return None;
-    }
-    let routing = [
-        intern!(py, "upstreams"),
-        intern!(py, "avoid"),
-        intern!(py, "affinity"),
-    ];
-    if routing
-        .into_iter()
-        .any(|name| field(name).is_none_or(|it| !it.is_none()))
-    {
+    let is_unset = |name| field(name).is_some_and(|it| it.is_none());
+    let is_plain = field(intern!(py, "with_remaining"))?.is(&*PyBool::new(py, false))
+        && is_unset(intern!(py, "upstreams"))
+        && is_unset(intern!(py, "avoid"))
+        && is_unset(intern!(py, "affinity"));
+    if !is_plain {
         return None;
     }
     let call = call_of(text(&field(intern!(py, "target"))?)?, py, field)?;

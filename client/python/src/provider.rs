@@ -49,9 +49,8 @@ impl Response {
     }
 
     pub(crate) fn take(&self, has_ended: bool) -> PyResult<provider::Response> {
-        let mut response = lock(&self.0)
-            .take()
-            .ok_or_else(|| PyRuntimeError::new_err("the response has settled a call already"))?;
+        let is_taken = || PyRuntimeError::new_err("the response has settled a call already");
+        let mut response = lock(&self.0).take().ok_or_else(is_taken)?;
         if has_ended {
             response.end();
         }

@@ -1,13 +1,13 @@
 //! Python's options, calls, tickets and outcomes as those of the Rust client, which checks their ranges.
 
 use crate::argument::Argument;
-use crate::{answer, plain};
+use crate::{Value, answer, plain};
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 use std::time::Duration;
 use weir_client::{Call, Grant, Handle, Mode, Options, Outcome, Ticket, Transport};
 
-pub(crate) fn options(seeds: &[String], given: &Bound<'_, PyAny>) -> PyResult<Options> {
+pub(crate) fn options(seeds: &[String], given: &Value<'_>) -> PyResult<Options> {
     let option = |name| given.get_item(name).map(|it| Argument::new(name, it));
     let modes = [
         ("open", Mode::Open),
@@ -41,7 +41,7 @@ pub(crate) fn options(seeds: &[String], given: &Bound<'_, PyAny>) -> PyResult<Op
 
 /// The call, and the deadline in it.
 pub(crate) fn call(
-    given: Bound<'_, PyAny>,
+    given: Value<'_>,
     traceparent: Option<String>,
 ) -> PyResult<(Call, Option<Duration>)> {
     let given = Argument::new("call", given);
@@ -82,12 +82,7 @@ pub(crate) fn call(
 
 /// Adds what a call says about its upstreams. One that an earlier version has pickled lacks those fields.
 fn routed(mut call: Call, given: &Argument<'_>) -> PyResult<Call> {
-    let field = |name| {
-        given
-            .attribute(name, "a Call")
-            .ok()
-            .and_then(Argument::given)
-    };
+    let field = |name| given.attribute(name, "a Call").ok()?.given();
     if let Some(listed) = field("upstreams") {
         let names = listed.texts()?;
         if names.is_empty() {
@@ -107,22 +102,22 @@ fn routed(mut call: Call, given: &Argument<'_>) -> PyResult<Call> {
     Ok(call)
 }
 
-pub(crate) fn ticket(given: Bound<'_, PyAny>) -> PyResult<Ticket> {
+pub(crate) fn ticket(given: Value<'_>) -> PyResult<Ticket> {
     if let Ok(ticket) = given.cast::<answer::Ticket>() {
         return Ok(ticket.get().0);
     }
     Argument::new("ticket", given).parsed("that of a deferral")
 }
 
-pub(crate) fn grant(given: Bound<'_, PyAny>) -> PyResult<Grant> {
+pub(crate) fn grant(given: Value<'_>) -> PyResult<Grant> {
     Argument::new("grant", given).parsed("a name from Grant.detach")
 }
 
-pub(crate) fn handle(given: Bound<'_, PyAny>) -> PyResult<Handle> {
+pub(crate) fn handle(given: Value<'_>) -> PyResult<Handle> {
     Argument::new("grant", given).parsed("a name from Grant.name or Grant.detach")
 }
 
-pub(crate) fn outcome(given: Bound<'_, PyAny>) -> PyResult<Outcome> {
+pub(crate) fn outcome(given: Value<'_>) -> PyResult<Outcome> {
     let given = Argument::new("outcome", given);
     let field = |name| given.attribute(name, "an Outcome");
     let throttled = Outcome::Throttled {
@@ -138,7 +133,7 @@ pub(crate) fn outcome(given: Bound<'_, PyAny>) -> PyResult<Outcome> {
 }
 
 /// True if an outcome says that its call was not sent because it could not connect.
-pub(crate) fn has_connection_failed(given: &Bound<'_, PyAny>) -> PyResult<bool> {
+pub(crate) fn has_connection_failed(given: &Value<'_>) -> PyResult<bool> {
     let given = Argument::new("outcome", given.clone());
     // One that an earlier version has pickled lacks this field.
     let Ok(said) = given.attribute("connection_failed", "an Outcome") else {
@@ -151,6 +146,6 @@ pub(crate) fn has_connection_failed(given: &Bound<'_, PyAny>) -> PyResult<bool> 
     Ok(has_failed)
 }
 
-pub(crate) fn actual(given: Bound<'_, PyAny>) -> PyResult<Vec<(String, u64)>> {
+pub(crate) fn actual(given: Value<'_>) -> PyResult<Vec<(String, u64)>> {
     Argument::new("actual", given).items(Argument::units)
 }

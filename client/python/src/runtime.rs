@@ -56,8 +56,7 @@ impl Runtime {
 
     /// Waits until there may be logs to take.
     fn logged(&self) -> Operation {
-        let parts = self.0;
-        Operation::unit(*self, parts.log.added())
+        Operation::unit(*self, self.0.log.added())
     }
 
     fn take_logs(&self) -> Vec<Record> {
@@ -117,20 +116,15 @@ pub(crate) struct ProcessLocal<T> {
 
 impl<T> ProcessLocal<T> {
     pub(crate) fn new(runtime: Runtime, value: T) -> ProcessLocal<T> {
-        ProcessLocal {
-            runtime,
-            value: Some(value),
-        }
+        let value = Some(value);
+        ProcessLocal { runtime, value }
     }
 
     /// Fails in a forked child.
     pub(crate) fn get(&self) -> PyResult<&T> {
         let value = self.value.as_ref().filter(|_| !self.runtime.is_inherited());
-        value.ok_or_else(|| {
-            PyRuntimeError::new_err(
-                "a grant or turn cannot be used after fork: it belongs to the parent",
-            )
-        })
+        let message = "a grant or turn cannot be used after fork: it belongs to the parent";
+        value.ok_or_else(|| PyRuntimeError::new_err(message))
     }
 }
 

@@ -7,7 +7,7 @@ pub(crate) mod wakeups;
 
 use self::wakeups::Wakeups;
 use crate::runtime::{ProcessLocal, Runtime};
-use crate::{error, lock};
+use crate::{Value, error, lock};
 use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
@@ -17,7 +17,12 @@ use std::task::{Context, Poll};
 use weir_client::Error;
 
 /// Turns a value of the client into a Python object.
-pub(crate) type Convert<T> = for<'py> fn(Python<'py>, T) -> PyResult<Bound<'py, PyAny>>;
+pub(crate) type Convert<T> = for<'py> fn(Python<'py>, T) -> PyResult<Value<'py>>;
+/// The conversion of a value that needs no class of the package.
+pub(crate) fn as_is<T: for<'py> IntoPyObject<'py>>(py: Python<'_>, it: T) -> PyResult<Value<'_>> {
+    it.into_bound_py_any(py)
+}
+
 /// Turns a result into a Python object.
 type Output = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>>>;
 type Work = Pin<Box<dyn Future<Output = Output> + Send>>;
@@ -27,26 +32,18 @@ type Work = Pin<Box<dyn Future<Output = Output> + Send>>;
 pub(crate) struct Operation(Option<ProcessLocal<Mutex<Work>>>);
 
 impl Operation {
-    pub(crate) fn new<T: for<'py> IntoPyObject<'py> + 'static>(
-        runtime: Runtime,
-        future: impl Future<Output = Result<T, Error>> + Send + 'static,
-    ) -> Operation {
-        Operation::converted(runtime, future, |py, it| it.into_bound_py_any(py))
-    }
-
     /// An operation whose result becomes a Python object by `convert`.
-    pub(crate) fn converted<T: 'static>(
+    pub(crate) fn new<T: 'static>(
         runtime: Runtime,
-        future: impl Future<Output = Result<T, Error>> + Send + 'static,
         convert: Convert<T>,
+        future: impl Future<Output = Result<T, Error>> + Send + 'static,
     ) -> Operation {
         let work: Work = Box::pin(async move {
             let result = future.await;
-            let output: Output = Box::new(move |py| {
+            Box::new(move |py: Python<'_>| {
                 let value = result.map_err(|it| error::of(py, it))?;
                 convert(py, value).map(Bound::unbind)
-            });
-            output
+            }) as Output
         });
         Operation(Some(ProcessLocal::new(runtime, Mutex::new(work))))
     }
@@ -56,7 +53,7 @@ impl Operation {
         runtime: Runtime,
         future: impl Future<Output = ()> + Send + 'static,
     ) -> Operation {
-        Operation::new(runtime, async {
+        Operation::new(runtime, as_is, async {
             future.await;
             Ok(None::<()>)
         })

@@ -1,15 +1,15 @@
 //! Top-ups, charges and refunds, between Python and the Rust client.
 
-use crate::answer::Instance;
+use crate::Value;
+use crate::answer::{self, Instance};
 use crate::argument::Argument;
 use crate::tenant::quota;
-use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 use std::time::SystemTime;
-use weir_client::{Adjustment, PastAdjustment};
+use weir_client::{Adjusted, Adjustment, PastAdjustment};
 
-pub(crate) fn read(given: &Bound<'_, PyAny>) -> PyResult<Adjustment> {
+pub(crate) fn read(given: &Value<'_>) -> PyResult<Adjustment> {
     let field = |name| given.get_item(name).map(|it| Argument::new(name, it));
     let (target, tenant) = (field("target")?.text()?, field("tenant")?.name()?);
     let mut adjustment = Adjustment::new(target, tenant, field("id")?.name()?);
@@ -29,30 +29,24 @@ pub(crate) fn read(given: &Bound<'_, PyAny>) -> PyResult<Adjustment> {
     Ok(adjustment)
 }
 
-pub(crate) fn adjusted(
-    py: Python<'_>,
-    adjusted: weir_client::Adjusted,
-) -> PyResult<Bound<'_, PyAny>> {
+pub(crate) fn adjusted(py: Python<'_>, adjusted: Adjusted) -> PyResult<Value<'_>> {
+    let status = if adjusted.is_new {
+        "applied"
+    } else {
+        "already"
+    };
     let adjusted = Instance::of(py, "Adjusted")?
-        .with(
-            "status",
-            if adjusted.is_new {
-                "applied"
-            } else {
-                "already"
-            },
-        )?
+        .with("status", status)?
         .with("quota", quota(py, adjusted.quota)?)?
         .with("warnings", PyTuple::new(py, adjusted.warnings)?)?;
     Ok(adjusted.0)
 }
 
-pub(crate) fn list(py: Python<'_>, adjustments: Vec<PastAdjustment>) -> PyResult<Bound<'_, PyAny>> {
-    let all = adjustments.into_iter().map(|it| past(py, it));
-    all.collect::<PyResult<Vec<_>>>()?.into_bound_py_any(py)
+pub(crate) fn list(py: Python<'_>, adjustments: Vec<PastAdjustment>) -> PyResult<Value<'_>> {
+    answer::list(py, adjustments, past)
 }
 
-fn past(py: Python<'_>, it: PastAdjustment) -> PyResult<Bound<'_, PyAny>> {
+fn past(py: Python<'_>, it: PastAdjustment) -> PyResult<Value<'_>> {
     let at = it.at.duration_since(SystemTime::UNIX_EPOCH);
     let past = Instance::of(py, "Adjustment")?
         .with("id", it.id)?

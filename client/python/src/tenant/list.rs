@@ -1,12 +1,13 @@
 //! The lists of tenants and of members, between Python and the Rust client.
 
-use crate::answer::Instance;
+use crate::Value;
+use crate::answer::{Instance, list};
 use crate::argument::Argument;
 use crate::tenant::{by_name, limit_left, terms};
 use pyo3::prelude::*;
 use weir_client::{LastRefusal, TenantQuery, TenantSummary};
 
-pub(crate) fn query(given: &Bound<'_, PyAny>) -> PyResult<TenantQuery> {
+pub(crate) fn query(given: &Value<'_>) -> PyResult<TenantQuery> {
     let field = |name| given.get_item(name).map(|it| Argument::new(name, it));
     let mut query = TenantQuery::new(field("target")?.text()?).prefix(field("prefix")?.text()?);
     if field("refused")?.flag()? {
@@ -20,15 +21,14 @@ pub(crate) fn query(given: &Bound<'_, PyAny>) -> PyResult<TenantQuery> {
     Ok(query)
 }
 
-pub(crate) fn page(py: Python<'_>, page: weir_client::TenantPage) -> PyResult<Bound<'_, PyAny>> {
-    let tenants = page.tenants.into_iter().map(|it| summary(py, it));
+pub(crate) fn page(py: Python<'_>, page: weir_client::TenantPage) -> PyResult<Value<'_>> {
     let page = Instance::of(py, "TenantPage")?
-        .with("tenants", tenants.collect::<PyResult<Vec<_>>>()?)?
+        .with("tenants", list(py, page.tenants, summary)?)?
         .with("next_page_token", page.next_page_token)?;
     Ok(page.0)
 }
 
-fn summary(py: Python<'_>, tenant: TenantSummary) -> PyResult<Bound<'_, PyAny>> {
+fn summary(py: Python<'_>, tenant: TenantSummary) -> PyResult<Value<'_>> {
     let refusal = tenant.last_refusal.map(|it| last_refusal(py, it));
     let summary = Instance::of(py, "TenantSummary")?
         .with("name", tenant.name)?
@@ -39,7 +39,7 @@ fn summary(py: Python<'_>, tenant: TenantSummary) -> PyResult<Bound<'_, PyAny>> 
     Ok(summary.0)
 }
 
-fn last_refusal(py: Python<'_>, it: LastRefusal) -> PyResult<Bound<'_, PyAny>> {
+fn last_refusal(py: Python<'_>, it: LastRefusal) -> PyResult<Value<'_>> {
     let refusal = Instance::of(py, "LastRefusal")?
         .with("limit", it.limit)?
         .with("spent", it.is_spent)?
@@ -50,10 +50,8 @@ fn last_refusal(py: Python<'_>, it: LastRefusal) -> PyResult<Bound<'_, PyAny>> {
     Ok(refusal.0)
 }
 
-pub(crate) fn members(py: Python<'_>, members: weir_client::Members) -> PyResult<Bound<'_, PyAny>> {
-    let accounts = members.accounts.iter();
-    let accounts = accounts.map(|it| limit_left(py, it).map(|left| left.0));
-    let accounts = accounts.collect::<PyResult<Vec<_>>>()?;
+pub(crate) fn members(py: Python<'_>, members: weir_client::Members) -> PyResult<Value<'_>> {
+    let accounts = list(py, members.accounts, |py, it| Ok(limit_left(py, &it)?.0))?;
     let members = Instance::of(py, "Members")?
         .with("accounts", accounts)?
         .with("caps", members.caps)?;

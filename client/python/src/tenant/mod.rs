@@ -3,6 +3,7 @@
 pub(crate) mod adjustment;
 pub(crate) mod list;
 
+use crate::Value;
 use crate::answer::Instance;
 use crate::argument::Argument;
 use pyo3::prelude::*;
@@ -12,7 +13,7 @@ use weir_client::{Client, Error, LimitLeft, QuotaQuery, TenantUpdate};
 /// The dimension of money.
 const MICRO_USD: &str = "micro_usd";
 
-pub(crate) fn query(given: &Bound<'_, PyAny>) -> PyResult<QuotaQuery> {
+pub(crate) fn query(given: &Value<'_>) -> PyResult<QuotaQuery> {
     let field = |name| given.get_item(name).map(|it| Argument::new(name, it));
     let mut query = QuotaQuery::new(field("target")?.text()?, field("tenant")?.name()?);
     query = field("priority")?.apply(Argument::text, query, QuotaQuery::priority)?;
@@ -33,7 +34,7 @@ pub(crate) struct Update {
 }
 
 impl Update {
-    pub(crate) fn of(given: &Bound<'_, PyAny>) -> PyResult<Update> {
+    pub(crate) fn of(given: &Value<'_>) -> PyResult<Update> {
         let field = |name| given.get_item(name).map(|it| Argument::new(name, it));
         let target = field("target")?.text()?;
         let mut update = TenantUpdate::new(&target, field("tenant")?.name()?);
@@ -79,35 +80,29 @@ impl Update {
     /// Refuses dollars for a limit of anything else: "$5" would otherwise allow five million requests.
     pub(crate) async fn send(self, client: Client) -> Result<weir_client::Terms, Error> {
         if !self.in_dollars.is_empty() {
-            let policy = client
-                .get_target(&self.target)
-                .await?
-                .policy
-                .unwrap_or_default();
-            let mut limits = policy.scoped_limits.iter();
-            if let Some(limit) =
-                limits.find(|it| it.dimension != MICRO_USD && self.in_dollars.contains(&it.name))
-            {
-                let (name, dimension) = (&limit.name, &limit.dimension);
-                return Err(Error::Invalid {
-                    message: format!(
+            let policy = client.get_target(&self.target).await?.policy;
+            for limit in policy.unwrap_or_default().scoped_limits {
+                let (name, dimension) = (limit.name, limit.dimension);
+                if dimension != MICRO_USD && self.in_dollars.contains(&name) {
+                    let message = format!(
                         "caps[{name:?}] must be an int: that limit counts {dimension:?}, not dollars"
-                    ),
-                });
+                    );
+                    return Err(Error::Invalid { message });
+                }
             }
         }
         client.update_tenant(self.update).await
     }
 }
 
-pub(crate) fn terms(py: Python<'_>, terms: weir_client::Terms) -> PyResult<Bound<'_, PyAny>> {
+pub(crate) fn terms(py: Python<'_>, terms: weir_client::Terms) -> PyResult<Value<'_>> {
     let object = Instance::of(py, "Terms")?
         .with("tier", terms.tier)?
         .with("billing_day", terms.billing_day)?;
     Ok(object.with("caps", terms.caps)?.0)
 }
 
-pub(crate) fn quota(py: Python<'_>, quota: weir_client::Quota) -> PyResult<Bound<'_, PyAny>> {
+pub(crate) fn quota(py: Python<'_>, quota: weir_client::Quota) -> PyResult<Value<'_>> {
     let limits = by_name(py, &quota.limits)?;
     let quota = Instance::of(py, "Quota")?
         .with("tier", quota.tier)?
