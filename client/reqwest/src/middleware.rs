@@ -148,7 +148,9 @@ impl Middleware for WeirMiddleware {
         let (call, answers) = call.map_err(refused)?;
         let (mut guard, mut retries) = match self.admit(&call, times, &mut request).await {
             Ok(guard) => (guard, 0),
-            Err(error) => return refusal::answer(error, &self.target, request.url()),
+            Err(error) => {
+                return refusal::answer(error, &self.target, request.url()).map_err(refused);
+            }
         };
         loop {
             // A body that is a stream cannot be sent again.
@@ -229,8 +231,6 @@ async fn send(
 /// reqwest takes a response's URL from an extension that only its builder can make.
 fn extension_for(url: Url) -> Extensions {
     let mut builder = http::Response::builder().url(url);
-    builder
-        .extensions_mut()
-        .map(std::mem::take)
-        .unwrap_or_default()
+    let made = builder.extensions_mut();
+    made.map(std::mem::take).unwrap_or_default()
 }

@@ -95,11 +95,8 @@ impl CallOptions {
         })?;
         let priority = own.priority.as_deref().or(self.priority.as_deref());
         let mut call = Call::new(target, tenant, priority.unwrap_or_default());
-        let mut estimate = estimate(
-            request,
-            form,
-            own.provider.as_ref().or(self.provider.as_ref()),
-        );
+        let provider = own.provider.as_ref().or(self.provider.as_ref());
+        let mut estimate = estimate(request, form, provider);
         let has_own_cost = [self, own]
             .iter()
             .any(|it| it.omits_estimate || !it.cost.is_empty() || !it.cost_max.is_empty());

@@ -1,22 +1,23 @@
 //! The response for a call that the policy wants refused with a status of its own.
 
 use http::header::CONTENT_TYPE;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use reqwest::{Response, ResponseBuilderExt, Url};
 use serde_json::json;
 use weir_client::Error;
 
+/// What is escaped in a limit's name, beside all that is not ASCII.
+const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
+
 /// A 402 in the shape of both OpenAI's and Anthropic's errors, if a spent limit asks for one. Otherwise the error.
-pub(crate) fn answer(
-    error: Error,
-    target: &str,
-    url: &Url,
-) -> reqwest_middleware::Result<Response> {
+pub(crate) fn answer(error: Error, target: &str, url: &Url) -> Result<Response, Error> {
     let Error::Rejected(rejection) = &error else {
-        return Err(reqwest_middleware::Error::middleware(error));
+        return Err(error);
     };
     let Some(status) = rejection.refuse_with() else {
-        return Err(reqwest_middleware::Error::middleware(error));
+        return Err(error);
     };
+    let limit = utf8_percent_encode(&rejection.limit, ENCODED);
     let reason = rejection.reason.as_str();
     let body = json!({"type": "error", "error": {
         "type": "billing_error",
@@ -31,19 +32,8 @@ pub(crate) fn answer(
         .header(CONTENT_TYPE, "application/json")
         .header("x-should-retry", "false")
         .header("x-weir-reason", reason)
-        .header("x-weir-limit", percent_encoded(&rejection.limit))
+        .header("x-weir-limit", limit.to_string())
         .extension(rejection.clone())
         .body(body.to_string());
-    match response {
-        Ok(response) => Ok(response.into()),
-        Err(_) => Err(reqwest_middleware::Error::middleware(error)),
-    }
-}
-
-fn percent_encoded(name: &str) -> String {
-    let encoded = name.bytes().map(|byte| match byte {
-        b'%' | ..=b' ' | 0x7f.. => format!("%{byte:02X}"),
-        _ => char::from(byte).into(),
-    });
-    String::from_iter(encoded)
+    response.map(Response::from).map_err(|_| error)
 }

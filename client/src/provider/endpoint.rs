@@ -1,16 +1,12 @@
 //! What the host and the path of a request say: the provider, perhaps the model, and the kind of work.
 
 use crate::common::{AZURE_HOSTS, HOSTS};
+use percent_encoding::percent_decode_str;
 
 /// The profile of a well-known host.
 pub(super) fn profile_of(host: &str) -> Option<&'static str> {
     let host = host.to_ascii_lowercase();
     HOSTS.iter().find(|it| fits(&host, it.0)).map(|it| it.1)
-}
-
-fn is_host_of_azure(host: &str) -> bool {
-    let host = host.to_ascii_lowercase();
-    AZURE_HOSTS.iter().any(|it| fits(&host, it))
 }
 
 fn fits(host: &str, pattern: &str) -> bool {
@@ -22,7 +18,8 @@ fn fits(host: &str, pattern: &str) -> bool {
 
 /// True if the provider's limits count what a call may use. Without a maximum in the request, they reserve no output.
 pub(super) fn counts_reservations(provider: &str) -> bool {
-    provider == "azure" || is_host_of_azure(provider)
+    let host = provider.to_ascii_lowercase();
+    provider == "azure" || AZURE_HOSTS.iter().any(|it| fits(&host, it))
 }
 
 /// What a request asks a model to do.
@@ -146,12 +143,8 @@ pub(super) fn model_in_query(path: &str, query: &str) -> Option<String> {
 /// The model in a path of Azure, Gemini, Bedrock or Cloudflare.
 pub(super) fn model_of(path: &str) -> Option<String> {
     let azure = || {
-        Some(
-            path.split_once("/openai/deployments/")?
-                .1
-                .split_once('/')?
-                .0,
-        )
+        let (_, rest) = path.split_once("/openai/deployments/")?;
+        Some(rest.split_once('/')?.0)
     };
     let gemini = || {
         let (_, rest) = (path.rsplit_once("/models/")).or(path.split_once("/tunedModels/"))?;
@@ -185,14 +178,5 @@ pub(super) fn github_resource_of(path: &str) -> Option<&'static str> {
 
 /// Decodes percent-encoding, which the ids and ARNs of Bedrock have.
 fn decoded(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = Vec::from(parts.next().unwrap_or_default());
-    for part in parts {
-        let escape = part.split_at_checked(2);
-        match escape.and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest))) {
-            Some((byte, rest)) => bytes.extend([byte].into_iter().chain(rest.bytes())),
-            None => bytes.extend([b'%'].into_iter().chain(part.bytes())),
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
+    percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
