@@ -1,5 +1,6 @@
 //! The fields of a response's documents that mean something, by the names that providers give them.
 
+use self::Field::{Choices, Grounding, Other, Queries, Sources};
 use serde_json::{Map, Value};
 
 /// The field whose value comes next.
@@ -82,28 +83,12 @@ impl Field {
 }
 
 /// The containers from a document to one of its choices, and on from there to Gemini's searches. An item of a list has no name.
-pub(super) const CHOICE: &[Field] = &[Field::Choices, Field::Other];
-pub(super) const GROUNDING: &[Field] = &[Field::Choices, Field::Other, Field::Grounding];
-pub(super) const QUERIES: &[Field] = &[
-    Field::Choices,
-    Field::Other,
-    Field::Grounding,
-    Field::Queries,
-];
+pub(super) const CHOICE: &[Field] = &[Choices, Other];
+pub(super) const GROUNDING: &[Field] = &[Choices, Other, Grounding];
+pub(super) const QUERIES: &[Field] = &[Choices, Other, Grounding, Queries];
 /// The containers from a document to the sources of a choice, and to one of them.
-pub(super) const SOURCES: &[Field] = &[
-    Field::Choices,
-    Field::Other,
-    Field::Grounding,
-    Field::Sources,
-];
-pub(super) const SOURCE: &[Field] = &[
-    Field::Choices,
-    Field::Other,
-    Field::Grounding,
-    Field::Sources,
-    Field::Other,
-];
+pub(super) const SOURCES: &[Field] = &[Choices, Other, Grounding, Sources];
+pub(super) const SOURCE: &[Field] = &[Choices, Other, Grounding, Sources, Other];
 
 /// The part of a `meta` that is usage.
 pub(super) fn usage_in_meta(mut meta: Map<String, Value>) -> Map<String, Value> {

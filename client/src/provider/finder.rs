@@ -11,7 +11,7 @@ use super::lexer::{Container, Sink, Token, unescaped};
 use super::output::{self, Output, OutputPlace};
 use super::redact::{self, Quotes};
 use super::usage::Usage;
-use super::usage::choices::Choices;
+use super::usage::choices::{Choice, Choices};
 use super::usage::searches::Searches;
 use crate::limits::OUTPUT_DEPTH_MAX;
 use serde_json::{Map, Value};
@@ -95,6 +95,10 @@ impl Finder {
             quotes,
             ..Finder::default()
         }
+    }
+
+    pub(super) fn has_last_event(&self) -> bool {
+        self.progress == Progress::Finished
     }
 
     /// True once the model has stopped in all its choices.
@@ -235,7 +239,7 @@ impl Finder {
                         is_array,
                     });
                     if self.is_at(CHOICE) {
-                        self.choices.open();
+                        self.choices.open = Choice::default();
                     }
                 }
                 return is_entered;
@@ -253,13 +257,7 @@ impl Finder {
 
     /// True in a document, and in an object directly in it.
     fn is_shallow(&self) -> bool {
-        matches!(
-            self.levels[..],
-            [] | [Level {
-                is_array: false,
-                ..
-            }]
-        )
+        self.levels.len() <= 1 && self.levels.iter().all(|it| !it.is_array)
     }
 
     /// True where the fields of the answer as a whole are.
@@ -315,24 +313,17 @@ impl Finder {
     }
 
     fn text(&mut self, field: Field, text: &[u8]) {
-        let is_in_tier = matches!(
-            self.levels[..],
-            [Level {
-                field: Field::Tier,
-                ..
-            }]
-        );
         if field == Field::Latency && text == b"optimized" && self.is_shallow() {
             self.usage.extras.add(b"optimized_latency");
         }
         if field == Field::Stop && !matches!(text, b"" | b"null") {
             self.has_stopped = true;
-            self.choices.stop();
+            self.choices.open.has_stopped = true;
         }
         let name = match (field, self.is_in_answer()) {
             (Field::Model, true) => &mut self.model,
             (Field::Tier, true) => &mut self.service_tier,
-            (Field::Type, _) if is_in_tier => &mut self.service_tier,
+            (Field::Type, _) if self.is_at(&[Field::Tier]) => &mut self.service_tier,
             _ if self.levels.is_empty() => return self.own_text(field, text),
             _ if self.is_at(QUERIES) => return self.usage.add_query(unescaped(text)),
             _ => return,
@@ -423,7 +414,7 @@ impl Sink for Finder {
             (Token::Atom(b"DONE"), false) if self.is_in_array => self.progress = Progress::Finished,
             (Token::Atom(atom), true) if place == OutputPlace::Whole => self.output.add(atom),
             (Token::Atom(atom), true) if field == Field::Index && self.is_at(CHOICE) => {
-                self.choices.set_index(atom);
+                self.choices.open.index = serde_json::from_slice(atom).unwrap_or(0);
             }
             (Token::Atom(b"true"), true) if field == Field::Background => {
                 // Only an event has the answer one level down. A plain answer says by its status whether it has ended.
@@ -435,12 +426,8 @@ impl Sink for Finder {
     }
 
     fn pass(&mut self, piece: &[u8]) {
-        if self.excerpt.is_none()
-            && matches!(
-                self.next_place(),
-                OutputPlace::Generated | OutputPlace::Whole
-            )
-        {
+        let place = self.next_place();
+        if self.excerpt.is_none() && matches!(place, OutputPlace::Generated | OutputPlace::Whole) {
             self.output.add(piece);
         }
     }

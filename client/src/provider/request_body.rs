@@ -127,10 +127,8 @@ impl RequestBody {
         let parameters = headers.split(|it| b";\r".contains(it));
         let parameter = |name: &[u8]| {
             let value = (parameters.clone()).find_map(|it| it.trim_ascii().strip_prefix(name))?;
-            let quoted = value
-                .strip_prefix(b"\"")
-                .and_then(|it| it.strip_suffix(b"\""));
-            Some(quoted.unwrap_or(value))
+            let quoted = || value.strip_prefix(b"\"")?.strip_suffix(b"\"");
+            Some(quoted().unwrap_or(value))
         };
         match (parameter(b"name="), value.trim_ascii()) {
             (Some(b"model" | b"model_id"), value) => {
@@ -166,24 +164,17 @@ impl RequestBody {
     }
 
     fn note_setting(&mut self, parent: &[u8], key: &[u8], value: &[u8]) {
-        match (parent, key) {
-            (
-                b"generationConfig" | b"generation_config",
-                b"maxOutputTokens" | b"max_output_tokens",
-            )
-            | (b"inferenceConfig", b"maxTokens") => {
-                self.output_max = self.output_max.max(count(value));
-            }
-            (
-                b"generationConfig" | b"generation_config",
-                b"candidateCount" | b"candidate_count",
-            ) => {
-                self.answers = count(value);
-            }
-            (b"stream_options", b"include_usage") => {
-                self.includes_usage = value.starts_with(b"true")
-            }
-            _ => {}
+        let is_of_gemini = matches!(parent, b"generationConfig" | b"generation_config");
+        let is_maximum = match key {
+            b"maxOutputTokens" | b"max_output_tokens" => is_of_gemini,
+            _ => key == b"maxTokens" && parent == b"inferenceConfig",
+        };
+        if is_maximum {
+            self.output_max = self.output_max.max(count(value));
+        } else if is_of_gemini && matches!(key, b"candidateCount" | b"candidate_count") {
+            self.answers = count(value);
+        } else if parent == b"stream_options" && key == b"include_usage" {
+            self.includes_usage = value.starts_with(b"true");
         }
     }
 

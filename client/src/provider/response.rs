@@ -1,5 +1,6 @@
 //! A provider's response, reduced to what concerns limits.
 
+use super::finder::Finder;
 use super::stream::Stream;
 use super::{endpoint, redact};
 use crate::clock::micros;
@@ -37,8 +38,8 @@ pub struct Response {
     tier: Option<String>,
     /// The region that the request's host implies.
     region: Option<&'static str>,
-    /// True if the caller says that the call has started work that ends later.
-    is_background: bool,
+    /// True if the caller says that the call has started work that ends later, and so knows that it has to settle it again.
+    pub(crate) is_background: bool,
     /// True if the request's path says so.
     starts_job: bool,
     /// True if the request has named another model than the call's label, so that the answer's model says nothing.
@@ -163,7 +164,7 @@ impl Response {
     #[must_use]
     pub fn with_answers(mut self, count: u64) -> Response {
         if let Some(body) = &mut self.body {
-            body.expect_choices(count);
+            body.finder.choices.expected = count;
         }
         self
     }
@@ -173,7 +174,7 @@ impl Response {
     #[must_use]
     pub fn with_extra(mut self, option: Option<&str>) -> Response {
         if let Some((body, option)) = self.body.as_mut().zip(option) {
-            body.add_extra(option);
+            body.finder.usage.extras.add(option.as_bytes());
         }
         self
     }
@@ -192,11 +193,6 @@ impl Response {
     pub fn left(mut self) -> Response {
         self.is_left = true;
         self
-    }
-
-    /// True if the caller has said that the call goes on, and so knows that it has to settle it again.
-    pub(crate) fn is_declared_background(&self) -> bool {
-        self.is_background
     }
 
     /// Stands for the response to a call that was sent, or may have been, and got none. The call is billed at its
@@ -221,30 +217,31 @@ impl Response {
     /// True once a stream has had its last event, at which SDKs stop reading. No part of the stable interface.
     #[doc(hidden)]
     pub fn has_last_event(&self) -> bool {
-        self.body.as_ref().is_some_and(|it| it.has_last_event())
+        self.finds(Finder::has_last_event)
     }
 
     /// True once the model has stopped, so that at most the usage is still to come. No part of the stable interface.
     #[doc(hidden)]
     pub fn has_all_output(&self) -> bool {
-        self.body.as_ref().is_some_and(|it| it.has_all_output())
+        self.has_last_event() || self.finds(Finder::has_all_output)
     }
 
     /// True once an error has begun in the body. No part of the stable interface.
     #[doc(hidden)]
     pub fn has_error(&self) -> bool {
-        self.body.as_ref().is_some_and(|it| it.has_error())
+        self.finds(Finder::has_begun_error)
+    }
+
+    fn finds(&self, test: fn(&Finder) -> bool) -> bool {
+        self.body.as_ref().is_some_and(|it| test(&it.finder))
     }
 
     /// True for a success whose body has, before any output, an error after which a routed call fails over. No part of the
     /// stable interface.
     #[doc(hidden)]
     pub fn begins_with_refusal(&self) -> bool {
-        let body = self
-            .body
-            .as_ref()
-            .filter(|it| self.status < 300 && it.has_error());
-        body.is_some_and(|it| {
+        let body = self.body.as_ref().filter(|_| self.has_error());
+        body.filter(|_| self.status < 300).is_some_and(|it| {
             let mut found = it.clone().finish(self.has_ended);
             found.status = self.status.into();
             weir_proto::failover::follows(&found)

@@ -30,7 +30,7 @@ pub(super) struct Stream {
     /// True if the status says that the body is an error.
     is_error: bool,
     lexer: Lexer,
-    finder: Finder,
+    pub(super) finder: Finder,
     frames: Frames,
     line_start: Vec<u8>,
     is_in_data: bool,
@@ -52,16 +52,6 @@ impl Stream {
             finder: Finder::new(status >= 400, quotes),
             ..Stream::default()
         }
-    }
-
-    /// Says how many choices the request has asked for.
-    pub(super) fn expect_choices(&mut self, count: u64) {
-        self.finder.choices.expected = count;
-    }
-
-    /// Notes that the request has asked for something that may have a fee.
-    pub(super) fn add_extra(&mut self, name: &str) {
-        self.finder.usage.extras.add(name.as_bytes());
     }
 
     pub(super) fn feed(&mut self, mut bytes: &[u8]) {
@@ -132,18 +122,6 @@ impl Stream {
         }
         self.line_start.clear();
         self.is_in_data = false;
-    }
-
-    pub(super) fn has_last_event(&self) -> bool {
-        self.finder.progress == Progress::Finished
-    }
-
-    pub(super) fn has_all_output(&self) -> bool {
-        self.has_last_event() || self.finder.has_all_output()
-    }
-
-    pub(super) fn has_error(&self) -> bool {
-        self.finder.has_begun_error()
     }
 
     /// False if the body so far shows that more must follow. `needs_last_event` says that its kind of stream has one.

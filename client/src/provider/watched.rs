@@ -26,23 +26,20 @@ pub struct Running {
 
 impl Running {
     /// Keeps the guard's grant alive until the call is released.
-    pub fn new(mut guard: Guard) -> Running {
-        let holds_slots = guard.has_heartbeats();
-        guard.keep_alive();
-        Running {
-            call: Some((guard, Response::missing())),
-            holds_slots,
-        }
+    pub fn new(guard: Guard) -> Running {
+        Running::kept_by(guard, Guard::keep_alive)
     }
 
     /// Like [`Running::new`], for a call that has [promised heartbeats](crate::Call::sends_heartbeats).
-    pub fn with_heartbeats(mut guard: Guard) -> Running {
+    pub fn with_heartbeats(guard: Guard) -> Running {
+        Running::kept_by(guard, Guard::keep_promise)
+    }
+
+    fn kept_by(mut guard: Guard, keep: fn(&mut Guard)) -> Running {
         let holds_slots = guard.has_heartbeats();
-        guard.keep_promise();
-        Running {
-            call: Some((guard, Response::missing())),
-            holds_slots,
-        }
+        keep(&mut guard);
+        let call = Some((guard, Response::missing()));
+        Running { call, holds_slots }
     }
 
     /// True if others may be waiting for the call to end.
@@ -323,11 +320,8 @@ impl<B: Body<Data = Bytes> + Unpin> Watched<B> {
         let Some(response) = self.running.response_mut() else {
             return;
         };
-        self.is_whole = match self.framing {
-            Framing::Protocol => true,
-            Framing::Content => response.may_end_here(false),
-            Framing::LastEvent => response.may_end_here(true),
-        };
+        self.is_whole = self.framing == Framing::Protocol
+            || response.may_end_here(self.framing == Framing::LastEvent);
         if self.is_whole {
             response.end();
         }

@@ -71,7 +71,7 @@ pub(super) fn sendable(
         shared.warn_if_before_billing();
     }
     let has_failed = response.has_failed;
-    let is_declared = response.is_declared_background();
+    let is_declared = response.is_background;
     let mut response = v1::ProviderResponse::from(response);
     let has_warned = &shared.has_warned_of_background;
     if response.background && !is_declared && !has_warned.swap(true, Ordering::Relaxed) {

@@ -10,31 +10,22 @@ pub(in crate::provider) struct Choices {
     pub(in crate::provider) expected: u64,
     /// For each index that has appeared, whether that choice has stopped.
     seen: BTreeMap<u64, bool>,
-    /// The index of the open choice. Gemini leaves out an index of 0.
-    index: u64,
-    /// True if the open choice has said why it stopped.
-    has_stopped: bool,
+    pub(in crate::provider) open: Choice,
+}
+
+/// The part of a choice that one event has.
+#[derive(Clone, Debug, Default)]
+pub(in crate::provider) struct Choice {
+    /// Gemini leaves out an index of 0.
+    pub(in crate::provider) index: u64,
+    /// True if the choice has said why it stopped.
+    pub(in crate::provider) has_stopped: bool,
 }
 
 impl Choices {
-    /// Opens the part of a choice that one event has.
-    pub(in crate::provider) fn open(&mut self) {
-        (self.index, self.has_stopped) = (0, false);
-    }
-
-    /// Takes the index of the open choice, as JSON.
-    pub(in crate::provider) fn set_index(&mut self, atom: &[u8]) {
-        self.index = serde_json::from_slice(atom).unwrap_or(0);
-    }
-
-    /// Notes that the open choice has stopped.
-    pub(in crate::provider) fn stop(&mut self) {
-        self.has_stopped = true;
-    }
-
     pub(in crate::provider) fn close(&mut self) {
         if self.seen.len() <= CHOICES_MAX {
-            *self.seen.entry(self.index).or_default() |= self.has_stopped;
+            *self.seen.entry(self.open.index).or_default() |= self.open.has_stopped;
         }
     }
 

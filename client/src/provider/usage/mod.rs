@@ -80,12 +80,10 @@ impl Usage {
         }
         let queries = (!self.queries.is_empty()).then(|| Value::from(self.queries.len()));
         let has_images = (self.tools.as_ref()).is_some_and(|it| counts_anything(&it["image_gen"]));
-        let extras = self
-            .extras
-            .0
-            .into_iter()
-            .filter(|it| !has_images || it != "image_generation_call");
-        let extras = Map::from_iter(extras.map(|name| (name, Value::from(1))));
+        if has_images {
+            self.extras.0.remove("image_generation_call");
+        }
+        let extras = Map::from_iter(self.extras.0.into_iter().map(|name| (name, Value::from(1))));
         let maps = self.has_maps.then(|| Value::from(1));
         for (name, value) in [
             ("web_search_queries", queries),
@@ -112,10 +110,8 @@ pub(super) struct Extras(BTreeSet<String>);
 impl Extras {
     pub(super) fn add(&mut self, name: &[u8]) {
         if self.0.len() < EXTRAS_MAX {
-            let is_plain = name.len() <= EXTRA_NAME_BYTES_MAX
-                && name
-                    .iter()
-                    .all(|it| it.is_ascii_alphanumeric() || b"_-".contains(it));
+            let is_of_name = |it: &u8| it.is_ascii_alphanumeric() || b"_-".contains(it);
+            let is_plain = name.len() <= EXTRA_NAME_BYTES_MAX && name.iter().all(is_of_name);
             let name = str::from_utf8(name).ok().filter(|_| is_plain);
             self.0.insert(name.unwrap_or("other").to_owned());
         }
@@ -157,10 +153,8 @@ fn merge_fields(known: &mut Map<String, Value>, later: Map<String, Value>, tells
 /// Cuts a usage object to so many bytes, if it is longer.
 pub(crate) fn shorten(usage: &mut String, bytes_max: usize) {
     if usage.len() > bytes_max {
-        *usage = fitted(
-            &mut serde_json::from_str(usage).unwrap_or_default(),
-            bytes_max,
-        );
+        let mut fields = serde_json::from_str(usage).unwrap_or_default();
+        *usage = fitted(&mut fields, bytes_max);
     }
 }
 

@@ -21,22 +21,15 @@ enum Depth {
     Environment,
 }
 
-/// The field whose value comes next.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum ItemField {
-    Type,
-    Action,
-    Environment,
-    #[default]
-    Other,
-}
-
 /// The searches among the items of one `output`.
 #[derive(Clone, Debug, Default)]
 pub(in crate::provider) struct Searches {
     counts: Counts,
     depth: Depth,
-    field: ItemField,
+    /// True if the next value is a `type`.
+    is_at_type: bool,
+    /// The part of an item that the next value is, by its name.
+    named: Option<Depth>,
     /// The position in [`TOOLS`] of the tool that the open item calls.
     tool: Option<usize>,
     /// True if the open item's action is no search. Opening a page and finding text in it have no fee.
@@ -58,42 +51,40 @@ impl Searches {
 
     /// As [`Sink::take`](super::lexer::Sink::take), for all tokens in the list.
     pub(in crate::provider) fn take(&mut self, token: Token<'_>, extras: &mut Extras) -> bool {
-        match (token, self.depth, std::mem::take(&mut self.field)) {
-            (Token::Open(Container::Object), Depth::List, _) => {
+        let (is_type, named) = (std::mem::take(&mut self.is_at_type), self.named.take());
+        match (token, self.depth) {
+            (Token::Open(Container::Object), Depth::List) => {
                 (self.depth, self.tool, self.is_free) = (Depth::Item, None, false);
             }
-            (Token::Open(Container::Object), Depth::Item, ItemField::Action) => {
-                self.depth = Depth::Action;
+            (Token::Open(Container::Object), Depth::Item) if let Some(part) = named => {
+                self.depth = part
             }
-            (Token::Open(Container::Object), Depth::Item, ItemField::Environment) => {
-                self.depth = Depth::Environment
-            }
-            (Token::Open(_), _, _) => return false,
-            (Token::Close, Depth::Action | Depth::Environment, _) => self.depth = Depth::Item,
-            (Token::Close, Depth::Item, _) => {
+            (Token::Open(_), _) => return false,
+            (Token::Close, Depth::Action | Depth::Environment) => self.depth = Depth::Item,
+            (Token::Close, Depth::Item) => {
                 if let Some(count) = self.tool.and_then(|it| self.counts.get_mut(it)) {
                     *count += u64::from(!self.is_free);
                 }
                 self.depth = Depth::List;
             }
-            (Token::Key(b"type"), _, _) => self.field = ItemField::Type,
-            (Token::Key(b"action"), _, _) => self.field = ItemField::Action,
-            (Token::Key(b"environment"), _, _) => self.field = ItemField::Environment,
+            (Token::Key(b"action"), _) => self.named = Some(Depth::Action),
+            (Token::Key(b"environment"), _) => self.named = Some(Depth::Environment),
+            (Token::Key(key), _) => self.is_at_type = key == b"type",
             // A shell runs at the caller, unless it is in a container.
-            (Token::Text(text), Depth::Environment, ItemField::Type)
-                if text.starts_with(b"container") =>
+            (Token::Text(text), Depth::Environment)
+                if is_type && text.starts_with(b"container") =>
             {
                 extras.add(b"container")
             }
-            (Token::Text(text), Depth::Item, ItemField::Type) => {
+            (Token::Text(text), Depth::Item) if is_type => {
                 let name = text.strip_suffix(b"_call");
                 self.tool = TOOLS.iter().position(|it| Some(it.as_bytes()) == name);
                 if self.tool.is_none() && name.is_some_and(|it| it != b"function") {
                     extras.add(text);
                 }
             }
-            (Token::Text(text), Depth::Action, ItemField::Type) => self.is_free = text != b"search",
-            (Token::Close | Token::Key(_) | Token::Text(_) | Token::Atom(_), _, _) => {}
+            (Token::Text(text), Depth::Action) if is_type => self.is_free = text != b"search",
+            (Token::Close | Token::Text(_) | Token::Atom(_), _) => {}
         }
         true
     }
