@@ -98,25 +98,22 @@ impl FromStr for Grant {
 
     fn from_str(text: &str) -> Result<Grant, GrantError> {
         let (text, upstream) = UpstreamName::split_off(text).ok_or(GrantError)?;
-        if !text
-            .bytes()
-            .all(|byte| byte.is_ascii_digit() || byte == b'.')
-        {
-            return Err(GrantError);
-        }
-        let mut parts = text.split('.');
-        let (shard, index, offset) = (parts.next(), parts.next(), parts.next());
-        let (Some(shard), Some(index), Some(offset), None) = (shard, index, offset, parts.next())
-        else {
+        let [shard, index, offset] = Vec::from_iter(text.split('.'))[..] else {
             return Err(GrantError);
         };
         Ok(Grant {
-            shard: shard.parse().map_err(|_| GrantError)?,
-            index: index.parse().map_err(|_| GrantError)?,
-            offset: offset.parse().map_err(|_| GrantError)?,
+            shard: number(shard)?,
+            index: number(index)?,
+            offset: number(offset)?,
             upstream,
         })
     }
+}
+
+/// Reads digits without a sign.
+fn number<T: FromStr>(digits: &str) -> Result<T, GrantError> {
+    let number = digits.parse().ok().filter(|_| !digits.starts_with('+'));
+    number.ok_or(GrantError)
 }
 
 #[cfg(test)]

@@ -59,6 +59,12 @@ pub struct Call {
     pub(crate) deadline: Option<Duration>,
     /// After a failover, the time at which the deadline of the first try ends. It counts in place of `deadline`.
     pub(crate) deadline_at: Option<Instant>,
+    pub(crate) handling: Handling,
+}
+
+/// What a call says about its asks, beyond their terms.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Handling {
     pub(crate) traceparent: Option<Arc<AsciiMetadataValue>>,
     /// True if its asks are unary calls even where there is a session.
     pub(crate) is_unary: bool,
@@ -71,9 +77,7 @@ impl PartialEq for Call {
         self.terms == other.terms
             && self.deadline == other.deadline
             && self.deadline_at == other.deadline_at
-            && self.traceparent == other.traceparent
-            && self.is_unary == other.is_unary
-            && self.is_gated == other.is_gated
+            && self.handling == other.handling
     }
 }
 
@@ -90,11 +94,9 @@ impl Call {
         Call {
             terms: Terms::new(Fields::new(target.into(), tenant.into(), priority.into())),
             is_single: false,
-            is_gated: false,
             deadline: None,
             deadline_at: None,
-            traceparent: None,
-            is_unary: false,
+            handling: Handling::default(),
         }
     }
 
@@ -121,7 +123,7 @@ impl Call {
     /// refusals say. It is for the gateway.
     #[doc(hidden)]
     pub fn only_gated(mut self) -> Call {
-        self.is_gated = true;
+        self.handling.is_gated = true;
         self
     }
 
@@ -173,7 +175,7 @@ impl Call {
     /// with [`crate::Transport::Unary`], since a session carries many callers' asks together. Ignored if malformed.
     pub fn traceparent(mut self, traceparent: &str) -> Call {
         let is_short = traceparent.len() <= TRACEPARENT_BYTES_MAX;
-        self.traceparent = traceparent.parse().ok().filter(|_| is_short).map(Arc::new);
+        self.handling.traceparent = traceparent.parse().ok().filter(|_| is_short).map(Arc::new);
         self
     }
 
@@ -181,7 +183,7 @@ impl Call {
     /// interface.
     #[doc(hidden)]
     pub fn unary(mut self) -> Call {
-        self.is_unary = true;
+        self.handling.is_unary = true;
         self
     }
 
@@ -212,11 +214,7 @@ impl Call {
 pub(crate) struct CheckedCall {
     pub(crate) target: TargetName,
     terms: Terms,
-    pub(crate) traceparent: Option<Arc<AsciiMetadataValue>>,
-    /// True if its asks are unary calls even where there is a session.
-    pub(crate) is_unary: bool,
-    /// True if only the cluster may decide it.
-    pub(crate) is_gated: bool,
+    pub(crate) handling: Handling,
 }
 
 impl CheckedCall {
@@ -227,9 +225,7 @@ impl CheckedCall {
         Ok(CheckedCall {
             target: check(terms)?,
             terms: terms.clone(),
-            traceparent: call.traceparent.clone(),
-            is_unary: call.is_unary,
-            is_gated: call.is_gated,
+            handling: call.handling.clone(),
         })
     }
 
@@ -244,9 +240,7 @@ impl CheckedCall {
         CheckedCall {
             target,
             terms,
-            traceparent: None,
-            is_gated: false,
-            is_unary: false,
+            handling: Handling::default(),
         }
     }
 

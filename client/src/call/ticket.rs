@@ -31,7 +31,7 @@ pub struct Ticket {
 /// The time before which no outage lets a call through.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HeldUntil {
-    instant: Instant,
+    pub(crate) instant: Instant,
     /// The time in milliseconds since 1970, for the ticket's text: processes share no other clock.
     unix_ms: u64,
 }
@@ -52,10 +52,6 @@ impl HeldUntil {
             instant: Instant::now() + wait.min(HOLD_MAX),
             unix_ms,
         }
-    }
-
-    pub(crate) fn instant(self) -> Instant {
-        self.instant
     }
 }
 

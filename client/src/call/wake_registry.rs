@@ -102,10 +102,8 @@ impl WakeRegistry {
     pub(crate) fn wake(&self, attempt: u64, spread: Duration) -> bool {
         let signal = lock(&self.waiting)
             .get(&attempt)
-            .map(|entry| entry.signal.clone());
-        signal
-            .inspect(|signal| signal.set(WakeReason::Turn(spread)))
-            .is_some()
+            .map(|it| it.signal.clone());
+        signal.map(|it| it.set(WakeReason::Turn(spread))).is_some()
     }
 
     /// The session has ended. The calls that asked in it can no longer be woken, and should ask again within

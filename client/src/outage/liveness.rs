@@ -47,12 +47,8 @@ pub(crate) enum Finding {
     Obsolete,
 }
 
-/// The answer to one probe.
-struct Probed {
-    node: Address,
-    sent_at: Instant,
-    finding: Finding,
-}
+/// The node of a probe, when that was sent, and what it has shown.
+type Probed = (Address, Instant, Finding);
 
 /// A check under way.
 struct Run {
@@ -120,7 +116,7 @@ impl Run {
         let is_out = shared.shard_table.is_out(check.shard);
         let patient = if is_out { KEEP_ALIVE_WITHIN } else { least };
         let unprobed = VecDeque::from(shared.nodes_to_probe(check.shard));
-        let nodes = u32::try_from(unprobed.len()).unwrap_or(u32::MAX).max(1);
+        let nodes = u32::try_from(unlen()).unwrap_or(u32::MAX).max(1);
         Run {
             due_at,
             grace,
@@ -142,7 +138,7 @@ impl Run {
     /// Sends the probes whose time has come. Returns when to look again.
     fn send_due(&mut self, now: Instant) -> Instant {
         if (self.next_at <= now || self.probes.is_empty())
-            && let Some(node) = self.unprobed.pop_front()
+            && let Some(node) = self.unpop_front()
         {
             self.next_at = now + self.stagger;
             self.send(node);
@@ -150,7 +146,7 @@ impl Run {
         while let Some((_, node)) = self.again.pop_front_if(|(at, _)| *at <= now) {
             self.send(node);
         }
-        let next_at = self.unprobed.front().map(|_| self.next_at);
+        let next_at = self.unfront().map(|_| self.next_at);
         let again_at = self.again.front().map(|(at, _)| *at);
         let latest = self.until.min(now + LIVENESS_TICK);
         (next_at.into_iter().chain(again_at)).fold(latest, Instant::min)
@@ -163,28 +159,28 @@ impl Run {
     }
 
     /// Records the answer to a probe. Returns the finding of the check, if that ends it.
-    fn note(&mut self, probed: Probed) -> Option<Finding> {
-        if let Finding::Evidence(at) = probed.finding {
+    fn note(&mut self, (node, sent_at, finding): Probed) -> Option<Finding> {
+        if let Finding::Evidence(at) = finding {
             // The time of the same evidence seems to move by as much as answers differ in their delay, so a small step is not
             // worth another check.
             if at > self.check.since + self.grace {
                 let now = Instant::now();
-                (self.shared.shard_table).probe_took(self.check.shard, now - probed.sent_at, now);
-                self.shared.watch_leader(self.check.shard, probed.node);
-                return Some(probed.finding);
+                (self.shared.shard_table).probe_took(self.check.shard, now - sent_at, now);
+                self.shared.watch_leader(self.check.shard, node);
+                return Some(finding);
             }
             self.not_before = self.not_before.max(at + self.check.after);
         }
-        match probed.finding {
-            Finding::Obsolete => return Some(probed.finding),
+        match finding {
+            Finding::Obsolete => return Some(finding),
             Finding::Unsupported => self.finding = Finding::Unsupported,
-            Finding::Evidence(_) | Finding::Nothing if probed.sent_at < self.due_at => {
+            Finding::Evidence(_) | Finding::Nothing if sent_at < self.due_at => {
                 let at = self.due_at.min(Instant::now() + OUTAGE_NEAR);
-                self.again.push_back((at, probed.node));
+                self.again.push_back((at, node));
             }
             // A node that hangs must not keep the others from showing that the quorum is back.
             Finding::Evidence(_) | Finding::Nothing if self.is_out && !self.probes.is_empty() => {
-                self.again.push_back((Instant::now() + RECENT, probed.node));
+                self.again.push_back((Instant::now() + RECENT, node));
             }
             Finding::Evidence(_) | Finding::Nothing => {}
         }
@@ -213,11 +209,7 @@ async fn probe(shared: Arc<Shared>, check: Check, node: Address) -> Probed {
             .map_or(Finding::Nothing, Finding::Evidence),
         Err(failure) => finding_of(&shared, check.shard, &failure),
     };
-    Probed {
-        node,
-        sent_at,
-        finding,
-    }
+    (node, sent_at, finding)
 }
 
 fn finding_of(shared: &Shared, shard: ShardKey, failure: &Failure) -> Finding {

@@ -27,8 +27,8 @@ mod upstreams;
 use self::followed::Models;
 pub(crate) use self::scoped::LocalSlots;
 use self::scoped::{Occupied, Prices, spelt};
-use self::upstreams::Sizes;
 pub(crate) use self::upstreams::{Candidate, at_upstream};
+use crate::clock::is_due;
 use crate::limits::{LOCAL_TARGETS_MAX, POLICY_REFRESH, POLICY_TRY_MIN};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -37,7 +37,10 @@ use weir_admission::lean::IntoTree as _;
 use weir_admission::limits::PERIOD_MAX;
 use weir_admission::{DimensionName, TargetName, limits::UNITS_MAX};
 use weir_proto::convert::policy::read_unchecked;
-use weir_proto::v1::{AdmitRequest, CalendarUnit, Names, Policy, ScopedKind, ScopedLimit, Target};
+use weir_proto::v1::{
+    AdmitRequest, CalendarUnit, Names, Policy, ScopedKind, ScopedLimit, Target, UpstreamUse,
+    UpstreamWeight,
+};
 
 /// The local shares of all targets in use.
 #[derive(Debug)]
@@ -52,10 +55,10 @@ pub(crate) struct LocalShares {
     pub(crate) has_patterns: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Shares {
     /// When the policy was last requested.
-    asked_at: Instant,
+    asked_at: Option<Instant>,
     /// The policy's version; `None` until the policy was first read.
     policy_version: Option<u64>,
     /// The target's policy, with those of its scoped limits that are enforced and are no credit.
@@ -64,7 +67,9 @@ struct Shares {
     limits: Vec<Bucket>,
     /// The provider accounts that have buckets.
     accounts: Vec<Models>,
-    sizes: Sizes,
+    /// What the target has said of the sizes of its upstreams.
+    upstreams: Vec<UpstreamUse>,
+    weights: Vec<UpstreamWeight>,
     /// The slots that ungated calls hold, by the name of their limit.
     occupied: BTreeMap<String, Occupied>,
 }
@@ -72,7 +77,7 @@ struct Shares {
 /// A token bucket. Its level is in fractions of a unit: one unit is `4_000_000 * per_us` of them, so that the
 /// refill of a microsecond, `3 * cap * share_ppm`, is an integer. The largest level, a full cost of 2^46 units
 /// over 31 days, is below 2^111.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Bucket {
     name: String,
     dimension: String,
@@ -86,8 +91,9 @@ struct Bucket {
 }
 
 /// Whose calls a bucket counts, of those that its `only` selects.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 enum Counts {
+    #[default]
     All,
     Account(Models),
     /// The calls of the provider accounts that were unknown when the target was read: of one upstream, or else of all other
@@ -146,9 +152,8 @@ impl<'a> Charge<'a> {
     /// The part that a limit counts, in whichever spelling the caller names the dimension.
     fn counted(&self, dimension: &str, only: &BTreeMap<String, Names>) -> u64 {
         let units = spelt(&self.units, dimension).copied();
-        units
-            .filter(|_| scoped::selects(only, self.call, self.policy, self.has_patterns))
-            .unwrap_or(0)
+        let is_counted = |_: &u64| scoped::selects(only, self.call, self.policy, self.has_patterns);
+        units.filter(is_counted).unwrap_or(0)
     }
 }
 
@@ -190,13 +195,15 @@ impl Bucket {
         Bucket {
             name: name.to_owned(),
             dimension: dimension.to_owned(),
-            only: BTreeMap::new(),
-            counts: Counts::All,
             cap: cap.min(UNITS_MAX),
             per_us: per_us.clamp(1, 1 << 42),
-            level: 0,
-            at: None,
+            ..Bucket::default()
         }
+    }
+
+    /// What has to stay the same in a new policy for the bucket to keep its level.
+    fn key(&self) -> (&str, &str, u64, &Counts) {
+        (&self.name, &self.dimension, self.per_us, &self.counts)
     }
 
     fn parts(&self, units: u64) -> i128 {
@@ -262,31 +269,20 @@ impl LocalShares {
     /// have it in the next outage.
     pub(crate) fn note_policy(&mut self, target: &TargetName, version: u64, now: Instant) -> bool {
         if let Some(shares) = self.targets.get_mut(target) {
-            let age = now.saturating_duration_since(shares.asked_at);
-            let pause = if shares.policy_version == Some(version) {
+            let is_known = shares.policy_version == Some(version);
+            let pause = if is_known {
                 POLICY_REFRESH
             } else {
                 POLICY_TRY_MIN
             };
-            if age < pause {
+            if !is_due(&mut shares.asked_at, pause, now) {
                 return false;
             }
-            shares.asked_at = now;
         } else {
             if self.targets.len() >= LOCAL_TARGETS_MAX {
                 self.forget_oldest();
             }
-            let shares = Shares {
-                asked_at: now,
-                policy_version: None,
-                policy: Policy::default(),
-                prices: Prices::default(),
-                limits: Vec::new(),
-                accounts: Vec::new(),
-                sizes: Sizes::default(),
-                occupied: BTreeMap::new(),
-            };
-            self.targets.insert(target.clone(), shares);
+            self.targets.entry(target.clone()).or_default().asked_at = Some(now);
         }
         self.wanted.insert(target.clone());
         true
@@ -309,23 +305,16 @@ impl LocalShares {
 
     /// Stores a policy that was read. Limits whose name, dimension and period are unchanged keep their level.
     pub(crate) fn learn(&mut self, target: &TargetName, read: &Target) {
-        let Some(shares) = self.targets.get_mut(target) else {
+        let (Some(shares), Some(mut policy)) = (self.targets.get_mut(target), read.policy.clone())
+        else {
             return;
         };
-        let Some(policy) = &read.policy else { return };
-        let mut policy = policy.clone();
         policy.tenant_weights.clear();
         (policy.scoped_limits)
             .retain(|it| it.enforce != Some(false) && it.calendar() != CalendarUnit::Never);
         let mut limits = buckets_of(read, &policy);
         for bucket in &mut limits {
-            let before = shares.limits.iter().find(|before| {
-                before.name == bucket.name
-                    && before.dimension == bucket.dimension
-                    && before.per_us == bucket.per_us
-                    && before.counts == bucket.counts
-            });
-            if let Some(before) = before {
+            if let Some(before) = shares.limits.iter().find(|it| it.key() == bucket.key()) {
                 (bucket.level, bucket.at) = (before.level, before.at);
             }
         }
@@ -335,13 +324,11 @@ impl LocalShares {
             .map(|it| (it.name.clone(), occupied(&it.name)))
             .into_tree();
         shares.accounts = followed::accounts_of(read);
-        shares.sizes = Sizes {
-            upstreams: read.upstreams.clone(),
-            // An older node sends none.
-            weights: match read.weights.is_empty() {
-                true => weir_proto::weights::of(read),
-                false => read.weights.clone(),
-            },
+        shares.upstreams = read.upstreams.clone();
+        // An older node sends none.
+        shares.weights = match read.weights.is_empty() {
+            true => weir_proto::weights::of(read),
+            false => read.weights.clone(),
         };
         shares.prices = read_unchecked(&policy);
         policy.prices.clear();
@@ -360,11 +347,8 @@ impl LocalShares {
         now: Instant,
     ) -> Take {
         let share_ppm = self.share_ppm;
-        let shares = self
-            .targets
-            .get_mut(target)
-            .filter(|shares| shares.policy_version.is_some());
-        let Some(shares) = shares else {
+        let shares = self.targets.get_mut(target);
+        let Some(shares) = shares.filter(|it| it.policy_version.is_some()) else {
             return Take::Never;
         };
         let charge = Charge::of(call, &shares.policy, &shares.prices, self.has_patterns);
@@ -404,10 +388,7 @@ impl LocalShares {
     }
 
     fn forget_oldest(&mut self) {
-        let oldest = self
-            .targets
-            .iter()
-            .min_by_key(|(_, shares)| shares.asked_at);
+        let oldest = self.targets.iter().min_by_key(|(_, it)| it.asked_at);
         if let Some(name) = oldest.map(|(name, _)| name.clone()) {
             self.targets.remove(&name);
             self.wanted.remove(&name);

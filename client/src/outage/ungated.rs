@@ -16,13 +16,14 @@ use crate::limits::{
 };
 use prost::Message as _;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use tokio::time::Instant;
 use weir_admission::{TargetName, pool_of};
 use weir_proto::v1::{self, CallOutcome, ReportStatus};
 
 #[derive(Debug)]
 struct Record {
-    call: UngatedCall,
+    call: Arc<UngatedCall>,
     /// `None` while the call runs.
     end: Option<UngatedEnd>,
     /// What the report says that is in flight, if one is.
@@ -43,7 +44,7 @@ enum Told {
 }
 
 impl Record {
-    fn new(call: UngatedCall) -> Record {
+    fn new(call: Arc<UngatedCall>) -> Record {
         Record {
             call,
             end: None,
@@ -76,7 +77,8 @@ pub(crate) struct Ungated {
     len: usize,
     /// The bytes of the calls' responses.
     response_bytes: usize,
-    has_dropped_details: bool,
+    /// True if a response has found no room since the queue was last empty, so that its call gets an estimate.
+    pub(crate) has_dropped_details: bool,
 }
 
 #[derive(Debug, Default)]
@@ -85,15 +87,6 @@ struct Pool {
     reporting: bool,
     /// Most calls of the next report, while the one that got others refused is searched for.
     calls_max: Option<usize>,
-}
-
-/// Whether a call is kept for reporting.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kept {
-    /// The call will be reported.
-    Yes,
-    /// The queue is full, or the cluster has had the only report that it takes.
-    No,
 }
 
 /// One report, ready to send.
@@ -115,28 +108,28 @@ pub(crate) struct Reported {
 }
 
 impl Ungated {
-    /// Keeps a call for reporting. If its attempt is kept already, the call becomes that one.
-    pub(crate) fn keep(&mut self, call: &mut UngatedCall) -> Kept {
-        if let Some(record) = self.record(call.key()) {
+    /// Keeps a call for reporting. If its attempt is kept already, the call becomes that one. False if the queue is full.
+    pub(crate) fn keep(&mut self, call: &mut Arc<UngatedCall>) -> bool {
+        if let Some(record) = self.record(&call.key) {
             call.clone_from(&record.call);
-            return Kept::Yes;
+            return true;
         }
-        let kept = self.insert(Record::new(call.clone()));
-        if kept == Kept::No {
-            call.close();
+        let is_kept = self.insert(Record::new(call.clone()));
+        if !is_kept {
+            call.set_closed(true);
         }
-        kept
+        is_kept
     }
 
-    fn insert(&mut self, record: Record) -> Kept {
+    fn insert(&mut self, record: Record) -> bool {
         if self.len >= UNGATED_MAX {
-            return Kept::No;
+            return false;
         }
-        let key = record.call.key().clone();
+        let key = record.call.key.clone();
         let pool = self.pools.entry(key.pool.clone()).or_default();
         pool.calls.insert(key, record);
         self.len += 1;
-        Kept::Yes
+        true
     }
 
     fn record(&mut self, key: &UngatedKey) -> Option<&mut Record> {
@@ -158,7 +151,7 @@ impl Ungated {
     /// Gives a call up, and returns 1 unless the cluster has its estimate.
     fn lose(&mut self, key: &UngatedKey) -> u64 {
         self.remove(key).map_or(0, |record| {
-            record.call.close();
+            record.call.set_closed(true);
             u64::from(!record.is_correction)
         })
     }
@@ -167,44 +160,35 @@ impl Ungated {
     ///
     /// A cluster before feature level 5 goes by the first report that arrives. If one was sent, this end counts only if that
     /// one is lost.
-    pub(crate) fn end(&mut self, call: &UngatedCall, mut end: UngatedEnd) -> Kept {
+    pub(crate) fn end(&mut self, call: &Arc<UngatedCall>, mut end: UngatedEnd) -> bool {
         let correction = || Record {
             is_correction: true,
             ..Record::new(call.clone())
         };
-        if self.record(call.key()).is_none()
-            && (call.is_closed() || self.insert(correction()) == Kept::No)
-        {
-            return Kept::No;
+        if self.record(&call.key).is_none() && (call.is_closed() || !self.insert(correction())) {
+            return false;
         }
         if self.response_bytes + end.response_bytes() > UNGATED_RESPONSES_BYTES_MAX {
             self.has_dropped_details |= end.response_bytes() > 0;
             end.drop_details();
         }
         let bytes = end.response_bytes();
-        let Some(record) = self.record(call.key()) else {
-            return Kept::No;
+        let Some(record) = self.record(&call.key) else {
+            return false;
         };
         if record.is_unsent() && end.outcome == CallOutcome::NotSent {
-            if !call.may_have_grant() {
-                self.remove(call.key());
-                return Kept::Yes;
+            if !call.may_have_grant {
+                self.remove(&call.key);
+                return true;
             }
             // Left alone, that grant would expire and be billed at its estimate.
             record.is_correction = true;
         }
-        let (is_heard, before) = (
-            record.is_unsent() || !call.is_closed(),
-            record.response_bytes(),
-        );
+        let is_heard = record.is_unsent() || !call.is_closed();
+        let before = record.response_bytes();
         record.end = Some(end);
         self.response_bytes = self.response_bytes + bytes - before;
-        if is_heard { Kept::Yes } else { Kept::No }
-    }
-
-    /// True if a response has found no room since the queue was last empty, so that its call gets an estimate.
-    pub(crate) fn has_dropped_details(&self) -> bool {
-        self.has_dropped_details
+        is_heard
     }
 
     /// Calls not yet reported.
@@ -247,10 +231,8 @@ impl Ungated {
         is_billed: bool,
         now: Instant,
     ) -> Option<Batch> {
-        let pool = self
-            .pools
-            .get_mut(pool_of(target))
-            .filter(|pool| !pool.reporting)?;
+        let pool = self.pools.get_mut(pool_of(target));
+        let pool = pool.filter(|pool| !pool.reporting)?;
         pool.reporting = true;
         let mut batch = Batch {
             target: target.clone(),
@@ -272,12 +254,8 @@ impl Ungated {
                 (true, false) => Told::Ended,
                 (false, _) => Told::Use,
             });
-            if call.running {
-                // An unanswered report from before the upgrade to level 5 has closed it.
-                record.call.reopen();
-            } else {
-                record.call.close();
-            }
+            // An unanswered report from before the upgrade to level 5 may have closed a call that runs.
+            record.call.set_closed(!call.running);
             batch.until = batch.until.into_iter().chain(record.repeat_until).min();
             batch.calls.push(call);
             batch.keys.push(key.clone());

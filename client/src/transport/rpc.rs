@@ -85,7 +85,8 @@ impl Rpc for Ask {
     const IN_SESSIONS: bool = true;
 
     async fn send(mut request: Request<Self>, channel: Channel) -> Unary<AskAnswer> {
-        if let Some(traceparent) = request.get_ref().call.traceparent.as_deref().cloned() {
+        let traceparent = &request.get_ref().call.handling.traceparent;
+        if let Some(traceparent) = traceparent.as_deref().cloned() {
             request.metadata_mut().insert("traceparent", traceparent);
         }
         let request = request.map(|it| it.numbers.put_into(it.call.ask()));
@@ -93,7 +94,7 @@ impl Rpc for Ask {
     }
 
     fn is_unary(&self) -> bool {
-        self.call.is_unary
+        self.call.handling.is_unary
     }
 
     fn write(&self, operation: &mut Operation) {

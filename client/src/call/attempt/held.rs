@@ -1,6 +1,6 @@
 //! Calls that an outage must not let through, because a limit of our own is known to be [spent](crate::outage::spent).
 
-use super::{AttemptDriver, LocalPause};
+use super::AttemptDriver;
 use crate::Answer;
 use crate::call::answer::{Deferral, Origin, Rejection};
 use crate::call::ticket::HeldUntil;
@@ -50,15 +50,14 @@ impl AttemptDriver {
             }
             (None, _) => spent.answered(call),
         }
-        shared
-            .knows_spent
-            .store(!spent.is_empty(), Ordering::Relaxed);
+        let knows_spent = !spent.is_empty();
+        shared.knows_spent.store(knows_spent, Ordering::Relaxed);
     }
 
     /// The answer that the cluster would give, if the call is known not to fit yet.
     pub(super) fn answer_if_held(&mut self, shard: ShardKey) -> Option<Answer> {
         let (shared, now) = (&self.owner.shared, Instant::now());
-        let ticket_until = self.ticket.held.map(HeldUntil::instant);
+        let ticket_until = self.ticket.held.map(|it| it.instant);
         let hold = lock(&shared.spent).hold(self.call.subject(), ticket_until, now)?;
         Some(self.answer_held(shard, &hold, now))
     }
@@ -75,11 +74,8 @@ impl AttemptDriver {
         }
         let (mut holds, now) = (Vec::<Hold>::new(), Instant::now());
         candidates.retain(|Candidate { call, .. }| {
-            let subject = Subject {
-                terms: call,
-                id: &call.admission_id,
-            };
-            let hold = lock(&self.owner.shared.spent).hold(subject, None, now);
+            let (terms, id) = (call, call.admission_id.as_str());
+            let hold = lock(&self.owner.shared.spent).hold(Subject { terms, id }, None, now);
             let is_open = hold.is_none();
             holds.extend(hold);
             is_open
@@ -92,13 +88,10 @@ impl AttemptDriver {
     }
 
     fn answer_held(&mut self, shard: ShardKey, hold: &Hold, now: Instant) -> Answer {
+        self.pause_locally(shard, now);
         let shared = &self.owner.shared;
-        let ticket_until = self.ticket.held.map(HeldUntil::instant);
+        let ticket_until = self.ticket.held.map(|it| it.instant);
         let wait = hold.until.saturating_duration_since(now);
-        self.local_pause = Some(LocalPause {
-            shard,
-            not_before: now,
-        });
         if hold.is_closed {
             return Answer::Rejected(Rejection::known_closed(hold));
         }

@@ -1,16 +1,17 @@
 //! Calls in an outage: the mode refuses them, or lets them go out ungated.
 
+use super::AttemptDriver;
 use super::unanswered::LOG;
-use super::{AttemptDriver, LocalPause};
 use crate::call::answer::Origin;
 use crate::call::guard::Guard;
 use crate::limits::{LOCAL_RETRY_MAX, LOCAL_RETRY_MIN};
 use crate::lock::lock;
 use crate::outage::local_share::{Candidate, LocalSlots, Take};
-use crate::outage::ungated::{Kept, UngatedCall, UngatedEnd, UngatedKey};
+use crate::outage::ungated::{UngatedCall, UngatedEnd, UngatedKey};
 use crate::routing::shard_table::ShardKey;
 use crate::{Answer, Error, Mode};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::LabelName;
@@ -25,12 +26,9 @@ impl AttemptDriver {
     ) -> Result<Answer, Error> {
         let shared = self.owner.shared.clone();
         if self.is_refill {
-            return Err(Error::Unavailable {
-                message: "the mode decides each call".to_owned(),
-                may_have_happened: self.state.is_in_doubt(),
-            });
+            return Err(self.refuse("the mode decides each call"));
         }
-        if self.call.is_gated {
+        if self.call.handling.is_gated {
             return Err(self.refuse("only the cluster may decide this call"));
         }
         shared.refusals.check(&self.call, Instant::now())?;
@@ -78,10 +76,7 @@ impl AttemptDriver {
                 }
             }
             if let Some(wait) = waits.into_iter().min() {
-                self.local_pause = Some(LocalPause {
-                    shard,
-                    not_before: now,
-                });
+                self.pause_locally(shard, now);
                 let usual = shared.rng.between(LOCAL_RETRY_MIN, LOCAL_RETRY_MAX);
                 return Ok(self.defer_locally(Origin::LocalShare, wait.max(usual)));
             }
@@ -107,7 +102,7 @@ impl AttemptDriver {
         self.ticket.held = None;
         let shared = &self.owner.shared;
         let mut call = self.ungated_call(ask, may_have_grant);
-        let is_lost = lock(&shared.ungated).keep(&mut call) == Kept::No;
+        let is_lost = !lock(&shared.ungated).keep(&mut call);
         lock(&shared.counts).reports_lost += u64::from(is_lost);
         if shared.shard_table.let_through(shard, is_lost) {
             tracing::warn!(
@@ -129,14 +124,14 @@ impl AttemptDriver {
             let mut call = self.ungated_call(ask.clone(), true);
             let end = UngatedEnd::new(CallOutcome::NotSent, BTreeMap::new(), None, BTreeMap::new());
             let mut ungated = lock(&self.owner.shared.ungated);
-            if ungated.keep(&mut call) == Kept::Yes {
+            if ungated.keep(&mut call) {
                 ungated.end(&call, end);
             }
         }
         self.start_new_attempt();
     }
 
-    fn ungated_call(&self, ask: AdmitRequest, may_have_grant: bool) -> UngatedCall {
+    fn ungated_call(&self, ask: AdmitRequest, may_have_grant: bool) -> Arc<UngatedCall> {
         let key = UngatedKey::new(&self.call.target, &ask.admission_id, self.ticket.attempt);
         UngatedCall::new(key, ask, Instant::now(), may_have_grant)
     }

@@ -4,7 +4,7 @@ use super::{AttemptDriver, LocalPause};
 use crate::call::wake_registry::WakeReason;
 use crate::lock::lock;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 impl AttemptDriver {
     /// Enables wakes, because the caller waits in this process.
@@ -16,49 +16,38 @@ impl AttemptDriver {
     /// again. Cancel safe: a wake shortens the next sleep too, until the next decision.
     pub(crate) async fn sleep(&self, pause: Duration) {
         let resume_at = Instant::now() + pause;
-        let woken_until = *lock(&self.woken_until);
-        if let Some(back_at) = woken_until {
-            return tokio::time::sleep_until(resume_at.min(back_at)).await;
+        if lock(&self.woken_until).is_none() {
+            let back_at = tokio::select! {
+                biased;
+                back_at = self.woken() => back_at,
+                not_before = self.resumed() => not_before,
+                () = sleep_until(resume_at) => return,
+            };
+            *lock(&self.woken_until) = Some(back_at);
         }
-        tokio::select! {
-            biased;
-            reason = self.woken() => {
-                let shared = &self.owner.shared;
-                let now = Instant::now();
-                let back_at = match reason {
-                    WakeReason::Turn(spread) | WakeReason::SessionEnded(spread) => {
-                        lock(&shared.counts).woken += 1;
-                        now + shared.rng.between(Duration::ZERO, spread)
-                    }
-                    WakeReason::SessionOpened => self.local_pause.map_or(now, |it| it.not_before),
-                };
-                *lock(&self.woken_until) = Some(back_at);
-                tokio::time::sleep_until(resume_at.min(back_at)).await;
-            }
-            not_before = self.resumed() => {
-                *lock(&self.woken_until) = Some(not_before);
-                tokio::time::sleep_until(resume_at.min(not_before)).await;
-            }
-            () = tokio::time::sleep_until(resume_at) => {}
-        }
+        let back_at = lock(&self.woken_until).unwrap_or(resume_at);
+        sleep_until(resume_at.min(back_at)).await;
     }
 
     /// Resolves on a wake, when wakes can no longer arrive, or when a session opens that the call had waited
-    /// for.
-    async fn woken(&self) -> WakeReason {
+    /// for. Returns when the call is to ask again.
+    async fn woken(&self) -> Instant {
         let Some(waiting) = &self.waiting else {
             return std::future::pending().await;
         };
+        let shared = &self.owner.shared;
         loop {
-            match waiting.woken().await {
-                reason @ WakeReason::Turn(_) => return reason,
+            match (waiting.woken().await, self.local_pause) {
+                (WakeReason::Turn(spread), _) | (WakeReason::SessionEnded(spread), None) => {
+                    lock(&shared.counts).woken += 1;
+                    return Instant::now() + shared.rng.between(Duration::ZERO, spread);
+                }
                 // A local pause does not depend on the session, and must last: the session may have ended
                 // because the node was silent.
-                WakeReason::SessionEnded(_) if self.local_pause.is_some() => {}
-                reason @ WakeReason::SessionEnded(_) => return reason,
-                reason @ WakeReason::SessionOpened if self.local_pause.is_some() => return reason,
+                (WakeReason::SessionEnded(_), Some(_)) => {}
+                (WakeReason::SessionOpened, Some(pause)) => return pause.not_before,
                 // The call has got an answer since.
-                WakeReason::SessionOpened => {}
+                (WakeReason::SessionOpened, None) => {}
             }
         }
     }

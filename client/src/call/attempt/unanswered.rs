@@ -9,7 +9,7 @@ use crate::limits::{BACKOFF_MIN, FULL_PAUSE_MAX, LOCAL_RETRY_MAX, RETRY_IN_MAX, 
 use crate::lock::lock;
 use crate::outage::breaker::Verdict;
 use crate::routing::shard_table::ShardKey;
-use crate::transport::failure::{Cause, Failure};
+use crate::transport::failure::Cause;
 use crate::{Answer, Error};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -58,7 +58,7 @@ impl AttemptDriver {
                 let longest = rng.between(FULL_PAUSE_MAX / 4, FULL_PAUSE_MAX);
                 Ok(self.back_off_within(shard, Origin::Overloaded, Duration::ZERO, longest))
             }
-            Cause::Shortage => self.wait_out_shortage(shard, failure, now),
+            Cause::Shortage => self.wait_out_shortage(shard, &failure.message),
             Cause::Stale => {
                 self.state.handed_over();
                 Ok(Answer::Rejected(Rejection::taken_over()))
@@ -92,16 +92,14 @@ impl AttemptDriver {
     }
 
     /// Defers the call whatever the mode, or refuses it if that has gone on for too long.
-    fn wait_out_shortage(
-        &mut self,
-        shard: ShardKey,
-        failure: &Failure,
-        now: Instant,
-    ) -> Result<Answer, Error> {
-        let waited = now.saturating_duration_since(*self.shortage_since.get_or_insert(now));
+    fn wait_out_shortage(&mut self, shard: ShardKey, why: &str) -> Result<Answer, Error> {
+        let waited = self
+            .shortage_since
+            .get_or_insert_with(Instant::now)
+            .elapsed();
         if waited >= SHORTAGE_WAIT.max(self.owner.shared.options.ungated_after) {
             self.shortage_since = None;
-            return Err(self.refuse(&failure.message));
+            return Err(self.refuse(why));
         }
         Ok(self.back_off(shard, Origin::NoAnswer, Duration::ZERO))
     }
@@ -122,10 +120,7 @@ impl AttemptDriver {
         let pauses = (self.owner.shared.shard_table).with(shard, |it| it.window.pauses);
         let paused_for = pauses.end_for(self.standing(), now).unwrap_or(now) - now;
         let at_least = at_least.max(paused_for).min(RETRY_IN_MAX);
-        self.local_pause = Some(LocalPause {
-            shard,
-            not_before: now + at_least,
-        });
+        self.pause_locally(shard, now + at_least);
         let pause = self.owner.shared.shard_table.pause(shard, now);
         self.defer_locally(origin, at_least.max(pause.min(at_most)))
     }
@@ -138,6 +133,11 @@ impl AttemptDriver {
         {
             self.cancel_later(BackgroundJobKind::CancelOnce);
         }
+    }
+
+    /// Notes that the client has chosen the next pause itself. Nothing ends it before `not_before`.
+    pub(super) fn pause_locally(&mut self, shard: ShardKey, not_before: Instant) {
+        self.local_pause = Some(LocalPause { shard, not_before });
     }
 
     pub(super) fn defer_locally(&mut self, origin: Origin, retry_in: Duration) -> Answer {

@@ -1,12 +1,12 @@
 //! Grants that were taken out of their guards, and are ended elsewhere.
 
-use super::heartbeat::{self, Schedule};
+use super::heartbeat;
 use super::release::{collected, release_of, sendable};
 use super::{Guard, Outcome, Receipt, ResponseReceipt, Right, Settlement};
 use crate::call::handle::Named;
 use crate::call::{check_amounts, target_name};
 use crate::clock::{micros, since_epoch};
-use crate::limits::RETRY_MAX;
+use crate::limits::{HEARTBEAT_EVERY_MIN, RETRY_MAX};
 use crate::provider::Response;
 use crate::shared::Destination;
 use crate::transport::failure::Failure;
@@ -181,7 +181,7 @@ impl Client {
 
     /// Puts a detached grant ([`Guard::detach`]) into a guard again, perhaps in another process, while its call runs.
     ///
-    /// The guard sends a heartbeat at once and then every [`HEARTBEAT_EVERY_MIN`](crate::limits::HEARTBEAT_EVERY_MIN), which
+    /// The guard sends a heartbeat at once and then every [`HEARTBEAT_EVERY_MIN`], which
     /// suits any TTL. If the call's slots were freed in between, it takes them again. The guard is settled or dropped like any
     /// other, but is no permission to send: it is never [current](Guard::is_current), and does not know its
     /// [charge](Guard::charged).
@@ -191,12 +191,10 @@ impl Client {
     pub fn resume(&self, target: &str, grant: Grant) -> Result<Guard, Error> {
         let target = target_name(target)?;
         let id = v1::Grant::from(grant);
-        let request = extend_request(&target, id);
-        let shared = &self.owner.shared;
-        let heartbeats = heartbeat::start(shared, target.clone(), Schedule::RESUMED, move || {
-            request.clone()
-        });
-        let mut guard = Guard::new(self.owner.clone(), target, Right::Resumed { id });
+        let (request, shared) = (extend_request(&target, id), &self.owner.shared);
+        let (every, request) = (HEARTBEAT_EVERY_MIN, move || request.clone());
+        let heartbeats = heartbeat::start(shared, target.clone(), Duration::ZERO, every, request);
+        let mut guard = Guard::new(self.owner.clone(), target, Right::Resumed(id));
         guard.0.heartbeats = Some(heartbeats);
         Ok(guard.bound_for(grant.upstream().map(Box::from), None))
     }

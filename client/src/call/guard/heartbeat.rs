@@ -5,10 +5,7 @@
 //! it is found: ten thousand calls then load a cluster no more than one does.
 
 use super::live_grant::GuardTask;
-use crate::limits::{
-    BACKOFF_MAX, EXTEND_EVERY, HEARTBEAT_EVERY_MAX, HEARTBEAT_EVERY_MIN, HEARTBEAT_TIMEOUT_MIN,
-    HEARTBEATS_IN_FLIGHT_MAX, OUTAGE_NEAR, PROMISED_HEARTBEAT_EVERY,
-};
+use crate::limits::{BACKOFF_MAX, HEARTBEAT_TIMEOUT_MIN, HEARTBEATS_IN_FLIGHT_MAX, OUTAGE_NEAR};
 use crate::lock::lock;
 use crate::routing::shard_table::ShardKey;
 use crate::shared::{Destination, Shared};
@@ -49,52 +46,20 @@ impl Heartbeats {
     }
 }
 
-/// When the heartbeats of a grant are due.
-#[derive(Clone, Copy)]
-pub(super) struct Schedule {
-    first_in: Duration,
-    every: Duration,
-}
-
-impl Schedule {
-    const fn every(every: Duration) -> Schedule {
-        let first_in = every;
-        Schedule { first_in, every }
-    }
-
-    /// The schedule that the cluster asked for with a grant; `None` if the grant has no slots.
-    pub(super) fn of_granted(extend_every_us: u64) -> Option<Schedule> {
-        let every = Duration::from_micros(extend_every_us);
-        let is_wanted = !every.is_zero();
-        is_wanted.then(|| Schedule::every(every.clamp(HEARTBEAT_EVERY_MIN, HEARTBEAT_EVERY_MAX)))
-    }
-
-    /// The schedule for a grant without slots, which only must not expire.
-    pub(super) const KEEP_ALIVE: Schedule = Schedule::every(EXTEND_EVERY);
-
-    /// The schedule for a grant without slots whose ask has promised heartbeats.
-    pub(super) const PROMISED: Schedule = Schedule::every(PROMISED_HEARTBEAT_EVERY);
-
-    /// The schedule for a grant whose TTL and last heartbeat are unknown.
-    pub(super) const RESUMED: Schedule = Schedule {
-        first_in: Duration::ZERO,
-        every: HEARTBEAT_EVERY_MIN,
-    };
-}
-
 /// Sends heartbeats until the result is dropped, or the cluster says that the grant has ended.
 pub(super) fn start(
     shared: &Arc<Shared>,
     target: TargetName,
-    schedule: Schedule,
+    first_in: Duration,
+    every: Duration,
     request: impl Fn() -> ExtendRequest + Send + 'static,
 ) -> GuardTask {
     let sender = shared.clone();
-    let mut due_at = Instant::now() + schedule.first_in;
+    let mut due_at = Instant::now() + first_in;
     GuardTask::spawn(shared, async move {
         loop {
             sleep_until(due_at).await;
-            due_at = Instant::now() + schedule.every;
+            due_at = Instant::now() + every;
             // Boxed, because most calls end before their first heartbeat.
             let has_ended = Box::pin(beat(&sender, &target, request()));
             if timeout_at(due_at, has_ended).await == Ok(true) {

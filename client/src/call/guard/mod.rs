@@ -15,7 +15,6 @@ mod prepaid;
 mod release;
 mod remaining;
 
-use self::heartbeat::Schedule;
 use self::live_grant::GuardTask;
 pub(crate) use self::live_grant::LiveGrant;
 pub use self::outcome::{Outcome, Receipt, ResponseReceipt, Settlement};
@@ -25,7 +24,9 @@ use crate::call::attempt::AttemptDriver;
 use crate::call::prepaid::PrepaidCall;
 use crate::call::upstreams::UpstreamName;
 use crate::client::Owner;
-use crate::limits::EXTEND_EVERY;
+use crate::limits::{
+    EXTEND_EVERY, HEARTBEAT_EVERY_MAX, HEARTBEAT_EVERY_MIN, PROMISED_HEARTBEAT_EVERY,
+};
 use crate::lock::lock;
 use crate::outage::local_share::LocalSlots;
 use crate::outage::ungated::UngatedCall;
@@ -77,14 +78,10 @@ struct Parts {
 /// The permission on which a guard's call is sent.
 #[expect(clippy::large_enum_variant, reason = "it is in its guard's box")]
 enum Right {
-    Granted {
-        grant: Arc<LiveGrant>,
-    },
-    Resumed {
-        id: v1::Grant,
-    },
+    Granted(Arc<LiveGrant>),
+    Resumed(v1::Grant),
     Ungated {
-        call: Box<UngatedCall>,
+        call: Arc<UngatedCall>,
         _slots: LocalSlots,
     },
     Prepaid(PrepaidCall),
@@ -131,11 +128,13 @@ impl Guard {
         let target = grant.resumption.target().clone();
         let confirm_after = Duration::from_micros(admitted.confirm_after_us);
         let confirmation = grant.confirm_after(confirm_after, &owner.shared);
-        let mut guard = Guard::new(owner, target, Right::Granted { grant });
+        let mut guard = Guard::new(owner, target, Right::Granted(grant));
         guard.0.charged = admitted.charged;
         guard.0.confirmation = confirmation;
-        if let Some(schedule) = Schedule::of_granted(admitted.extend_every_us) {
-            guard.beat(schedule);
+        // Only a grant with slots names an interval.
+        if admitted.extend_every_us > 0 {
+            let every = Duration::from_micros(admitted.extend_every_us);
+            guard.beat(every.clamp(HEARTBEAT_EVERY_MIN, HEARTBEAT_EVERY_MAX));
         }
         guard.0.would_hold = (!admitted.would_hold.is_empty()).then(|| admitted.would_hold.into());
         (guard.0.remaining).extend(admitted.remaining.into_iter().map(Remaining::from_wire));
@@ -146,18 +145,11 @@ impl Guard {
     pub(crate) fn ungated(
         owner: Arc<Owner>,
         target: TargetName,
-        call: UngatedCall,
-        slots: LocalSlots,
+        call: Arc<UngatedCall>,
+        _slots: LocalSlots,
     ) -> Guard {
         let charged = call.bound();
-        let mut guard = Guard::new(
-            owner,
-            target,
-            Right::Ungated {
-                call: Box::new(call),
-                _slots: slots,
-            },
-        );
+        let mut guard = Guard::new(owner, target, Right::Ungated { call, _slots });
         guard.0.charged = charged.into();
         guard
     }
@@ -233,8 +225,8 @@ impl Guard {
     /// delay. Works on any thread, also outside a runtime.
     pub fn is_current(&self) -> bool {
         match &self.0.right {
-            Right::Granted { grant } => grant.check(&self.0.owner.shared),
-            Right::Resumed { .. } => false,
+            Right::Granted(grant) => grant.check(&self.0.owner.shared),
+            Right::Resumed(_) => false,
             Right::Ungated { .. } => true,
             Right::Prepaid(call) => call.is_current(),
         }
@@ -276,7 +268,7 @@ impl Guard {
     /// Hands a grant that is no longer current back to its attempt, and leaves this guard nothing to do.
     pub(crate) fn resume_if_late(&mut self) -> Result<Option<AttemptDriver>, Error> {
         let grant = match &mut self.0.right {
-            Right::Granted { grant } if !grant.check(&self.0.owner.shared) => grant,
+            Right::Granted(grant) if !grant.check(&self.0.owner.shared) => grant,
             Right::Prepaid(late) => {
                 if late.is_current() {
                     return Ok(None);
@@ -285,8 +277,8 @@ impl Guard {
                 let attempt = self.0.owner.attempt(&late.call, None, late.deadline_at)?;
                 return Ok(Some(attempt));
             }
-            Right::Granted { .. } | Right::Ungated { .. } => return Ok(None),
-            Right::Resumed { .. } => {
+            Right::Granted(_) | Right::Ungated { .. } => return Ok(None),
+            Right::Resumed(_) => {
                 return Err(Error::invalid(
                     "grant was resumed, and cannot be renewed: ask for the call again",
                 ));
@@ -294,12 +286,9 @@ impl Guard {
         };
         (self.0.is_open, self.0.confirmation, self.0.heartbeats) = (false, None, None);
         grant.count_last_check(&self.0.owner.shared);
-        let missed = *lock(&grant.lateness);
-        Ok(Some(AttemptDriver::resume(
-            self.0.owner.clone(),
-            &grant.resumption,
-            &missed,
-        )))
+        let (owner, missed) = (self.0.owner.clone(), *lock(&grant.lateness));
+        let attempt = AttemptDriver::resume(owner, &grant.resumption, &missed);
+        Ok(Some(attempt))
     }
 
     /// Takes the grant out of its guard, to be settled later with [`crate::Client::settle`], perhaps by another
@@ -311,7 +300,7 @@ impl Guard {
     /// heartbeats stop: unless [`crate::Client::resume`] takes them up, its slots are freed after their TTL.
     pub fn detach(mut self) -> Option<Grant> {
         match &self.0.right {
-            Right::Granted { .. } | Right::Resumed { .. } => self.0.is_open = false,
+            Right::Granted(_) | Right::Resumed(_) => self.0.is_open = false,
             Right::Ungated { .. } => {}
             Right::Prepaid(call) => call.hot_key().cannot_detach(),
         }
@@ -321,8 +310,8 @@ impl Guard {
     /// The name of the call's own grant; `None` for an ungated or a prepaid call.
     pub fn grant(&self) -> Option<Grant> {
         let id = match &self.0.right {
-            Right::Granted { grant } => grant.id,
-            Right::Resumed { id } => *id,
+            Right::Granted(grant) => grant.id,
+            Right::Resumed(id) => *id,
             Right::Ungated { .. } | Right::Prepaid(_) => return None,
         };
         Some(Grant::new(id, UpstreamName::new(self.upstream())))
@@ -333,10 +322,8 @@ impl Guard {
     pub fn handle(&self) -> Option<Handle> {
         if let Right::Ungated { call, .. } = &self.0.right {
             let report = call.report(None, true, Instant::now());
-            return Some(Handle::of_report(
-                report,
-                UpstreamName::new(self.upstream()),
-            ));
+            let upstream = UpstreamName::new(self.upstream());
+            return Some(Handle::of_report(report, upstream));
         }
         self.grant().map(Handle::from)
     }
@@ -349,20 +336,20 @@ impl Guard {
     /// Extends the grant in the background for as long as the guard lives, for a call that may outlast ten minutes. A
     /// prepaid grant is extended anyway.
     pub fn keep_alive(&mut self) {
-        self.beat(Schedule::KEEP_ALIVE);
+        self.beat(EXTEND_EVERY);
     }
 
     /// Sends the heartbeats that the ask has [promised](crate::Call::sends_heartbeats).
     pub(crate) fn keep_promise(&mut self) {
-        self.beat(Schedule::PROMISED);
+        self.beat(PROMISED_HEARTBEAT_EVERY);
     }
 
     /// Starts heartbeats, unless the grant has them for its slots.
-    fn beat(&mut self, schedule: Schedule) {
-        if let (Right::Granted { grant }, None) = (&self.0.right, &self.0.heartbeats) {
+    fn beat(&mut self, every: Duration) {
+        if let (Right::Granted(grant), None) = (&self.0.right, &self.0.heartbeats) {
             let (grant, target) = (grant.clone(), self.0.target.clone());
             let request = move || grant.extend_request();
-            let task = heartbeat::start(&self.0.owner.shared, target, schedule, request);
+            let task = heartbeat::start(&self.0.owner.shared, target, every, every, request);
             self.0.heartbeats = Some(task);
         }
     }
@@ -371,8 +358,8 @@ impl Guard {
     /// heartbeats extend it.
     pub async fn extend(&self) -> Result<Extension, Error> {
         let request = match &self.0.right {
-            Right::Granted { grant } => grant.extend_request(),
-            Right::Resumed { id } => detached::extend_request(&self.0.target, *id),
+            Right::Granted(grant) => grant.extend_request(),
+            Right::Resumed(id) => detached::extend_request(&self.0.target, *id),
             Right::Ungated { .. } => return Ok(Extension::Ungated),
             // The prepaid grant is extended at this interval for as long as a call runs on it.
             Right::Prepaid(_) => {

@@ -86,10 +86,14 @@ impl Receipt {
     }
 
     pub(super) fn of(answer: &v1::ReleaseResponse, ignored: &[&str]) -> Receipt {
-        let receipt = Receipt {
-            price_pico_usd: answer.price_pico_usd,
-            ..Receipt::without_price(settlement_of(answer.status()))
+        let settlement = match answer.status() {
+            ReleaseStatus::Applied => Settlement::Applied,
+            ReleaseStatus::Already => Settlement::Already,
+            ReleaseStatus::Expired => Settlement::Expired,
+            ReleaseStatus::Unknown | ReleaseStatus::Unspecified => Settlement::Unknown,
         };
+        let mut receipt = Receipt::without_price(settlement);
+        receipt.price_pico_usd = answer.price_pico_usd;
         receipt.with_doubts(read_cause(answer.estimated()), ignored)
     }
 
@@ -162,14 +166,5 @@ impl ResponseReceipt {
             is_local: false,
             fail_over: answer.fail_over.unwrap_or(self.fail_over),
         }
-    }
-}
-
-fn settlement_of(status: ReleaseStatus) -> Settlement {
-    match status {
-        ReleaseStatus::Applied => Settlement::Applied,
-        ReleaseStatus::Already => Settlement::Already,
-        ReleaseStatus::Expired => Settlement::Expired,
-        ReleaseStatus::Unknown | ReleaseStatus::Unspecified => Settlement::Unknown,
     }
 }

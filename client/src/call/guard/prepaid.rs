@@ -28,12 +28,12 @@ impl Guard {
 
     /// True if this is the guard of a whole prepaid grant. No caller gets one.
     pub(crate) fn is_refill(&self) -> bool {
-        matches!(&self.0.right, Right::Granted { grant } if grant.calls > 0)
+        matches!(&self.0.right, Right::Granted(grant) if grant.calls > 0)
     }
 
     /// The guard's grant as of now, if this is the guard of a whole prepaid grant.
     pub(crate) fn as_granted(&self, biller: Option<Arc<Biller>>) -> Option<Granted> {
-        let Right::Granted { grant } = &self.0.right else {
+        let Right::Granted(grant) = &self.0.right else {
             return None;
         };
         let micros = |nanos: u128| u64::try_from(nanos.div_ceil(1_000)).unwrap_or(u64::MAX);
@@ -52,7 +52,7 @@ impl Guard {
 
     /// How the usage of its grant's calls is read, if it is [for the cache](Guard::is_refill).
     pub(crate) fn usage_rules(&self) -> Option<&UsageRules> {
-        let Right::Granted { grant } = &self.0.right else {
+        let Right::Granted(grant) = &self.0.right else {
             return None;
         };
         grant.usage_rules.as_deref()
@@ -117,9 +117,8 @@ pub(super) fn end(
     });
     if let Some(bill) = bill {
         let ignored = Vec::from_iter(bill.ignored.iter().map(|it| it.as_str()));
-        call.hot_key()
-            .ignored_names()
-            .warn(call.key().target(), &stated, &ignored);
+        let warned = &call.hot_key().owner.shared.ignored_names;
+        warned.warn(call.key().target(), &stated, &ignored);
         receipt = receipt.with_doubts(bill.booked.estimated, &ignored);
     }
     (step.map(Box::new), checked.map(|()| receipt))

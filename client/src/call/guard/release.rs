@@ -7,11 +7,12 @@ use crate::call::check_amounts;
 use crate::call::lateness::given_us;
 use crate::clock::micros;
 use crate::lock::lock;
-use crate::outage::ungated::{Kept, UngatedCall, UngatedEnd};
+use crate::outage::ungated::{UngatedCall, UngatedEnd};
 use crate::prepaid::Used;
 use crate::provider::{Response, local, usage};
 use crate::shared::{Destination, Shared};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -27,15 +28,15 @@ pub(crate) fn release_of(
     response: Option<Box<v1::ProviderResponse>>,
 ) -> ReleaseRequest {
     let told = outcome_to_send(&outcome, response.as_deref());
-    let (retry_after, throttled_dimension) = match (told, outcome) {
-        (
-            CallOutcome::Throttled,
-            Outcome::Throttled {
-                retry_after,
-                dimension,
-            },
-        ) => (retry_after, dimension.unwrap_or_default()),
-        _ => (Duration::ZERO, String::new()),
+    let (retry_after, throttled_dimension) = if told == CallOutcome::Throttled
+        && let Outcome::Throttled {
+            retry_after,
+            dimension,
+        } = outcome
+    {
+        (retry_after, dimension.unwrap_or_default())
+    } else {
+        (Duration::ZERO, String::new())
     };
     ReleaseRequest {
         actual,
@@ -100,22 +101,18 @@ pub(super) fn sendable(
 }
 
 /// Queues the end of an ungated call for its report.
-fn end_ungated(shared: &Shared, call: &UngatedCall, end: ReleaseRequest) -> Settlement {
+fn end_ungated(shared: &Shared, call: &Arc<UngatedCall>, end: ReleaseRequest) -> Settlement {
     let outcome = end.outcome();
     let mut of_older_cluster = end.actual.clone();
     if let Some(response) = end.response.as_ref().filter(|_| !shared.bills_calls()) {
         local::add_usage(response, &call.bound(), &mut of_older_cluster);
     }
-    let end = UngatedEnd::new(
-        outcome,
-        end.actual,
-        end.response.map(Box::new),
-        of_older_cluster,
-    );
+    let response = end.response.map(Box::new);
+    let end = UngatedEnd::new(outcome, end.actual, response, of_older_cluster);
     let mut ungated = lock(&shared.ungated);
-    let had_room = !ungated.has_dropped_details();
-    let kept = ungated.end(call, end);
-    let is_newly_full = had_room && ungated.has_dropped_details();
+    let had_room = !ungated.has_dropped_details;
+    let is_heard = ungated.end(call, end);
+    let is_newly_full = had_room && ungated.has_dropped_details;
     drop(ungated);
     if is_newly_full {
         tracing::warn!(
@@ -123,10 +120,10 @@ fn end_ungated(shared: &Shared, call: &UngatedCall, end: ReleaseRequest) -> Sett
         );
     }
     shared.wake_background.notify_one();
-    match (kept, outcome == CallOutcome::NotSent) {
-        (Kept::Yes, true) => Settlement::Applied,
-        (Kept::Yes, false) => Settlement::Recorded,
-        (Kept::No, _) => Settlement::Already,
+    match (is_heard, outcome == CallOutcome::NotSent) {
+        (true, true) => Settlement::Applied,
+        (true, false) => Settlement::Recorded,
+        (false, _) => Settlement::Already,
     }
 }
 
@@ -210,12 +207,9 @@ impl Guard {
             tracing::warn!(target_name = %self.0.target, "a call is settled without its service tier: {error}");
         }
         let actual = (!self.is_prepaid()).then(|| actual(&response, &self));
+        let actual = actual.unwrap_or_default();
         // Only a caller's own amounts and dimensions can be invalid.
-        let _valid = self.end_with(
-            outcome,
-            actual.unwrap_or_default(),
-            Some(Box::new(response)),
-        );
+        let _valid = self.end_with(outcome, actual, Some(Box::new(response)));
     }
 
     /// Like [`Guard::not_sent`], but leaves the refund to the background task, and so works in a destructor. A prepaid call
@@ -288,7 +282,7 @@ impl Guard {
             let settlement = end_ungated(shared, call, release);
             return checked.map(|()| Receipt::without_price(settlement));
         }
-        if let Right::Granted { grant } = &self.0.right {
+        if let Right::Granted(grant) = &self.0.right {
             if release.outcome() == CallOutcome::NotSent {
                 grant.count_last_check(shared);
             }
@@ -316,10 +310,8 @@ impl Guard {
         }
         let destination =
             shard.map_or_else(|| Destination::Target(target.clone()), Destination::Shard);
-        let (timeout, until) = (
-            shared.options.try_timeout,
-            Instant::now() + shared.answer_within(shard),
-        );
+        let timeout = shared.options.try_timeout;
+        let until = Instant::now() + shared.answer_within(shard);
         self.0.was_sent = true;
         while let Some(request) = self.0.release.as_deref_mut() {
             let (is_step, has_response) = (request.prepaid.is_some(), request.response.is_some());

@@ -1,7 +1,6 @@
 //! The cache of one key with its clock, and the calls that run on it.
 
 use super::usage::{Profiles, UsageReader};
-use crate::call::guard::ignored::IgnoredNames;
 use crate::client::Owner;
 use crate::clock::Stopwatch;
 use crate::limits::PREPAID_WARNED_TARGETS_MAX;
@@ -23,7 +22,7 @@ pub(super) type Waiter = oneshot::Sender<Permit>;
 
 /// Shared by the table, the key's task and its running calls.
 pub(crate) struct HotKey {
-    pub(super) owner: Arc<Owner>,
+    pub(crate) owner: Arc<Owner>,
     pub(super) target: TargetName,
     key: Arc<PrepaidKey>,
     clock: Stopwatch,
@@ -131,10 +130,8 @@ impl HotKey {
             return Some(guard);
         }
         guard.hand_over();
-        self.owner
-            .shared
-            .prepaid_grants
-            .fetch_add(1, Ordering::Relaxed);
+        let shared = &self.owner.shared;
+        shared.prepaid_grants.fetch_add(1, Ordering::Relaxed);
         None
     }
 
@@ -162,10 +159,6 @@ impl HotKey {
     /// The cluster has read a refusal in a response.
     pub(crate) fn throttled(&self) {
         self.with(GrantCache::throttled);
-    }
-
-    pub(crate) fn ignored_names(&self) -> &IgnoredNames {
-        &self.owner.shared.ignored_names
     }
 
     /// A caller wanted to detach a call. Warns once.

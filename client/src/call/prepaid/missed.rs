@@ -121,7 +121,7 @@ impl Missed {
         // With the call's own id, its next attempt would end the grant of all.
         let (target, request) = (self.key.target.clone(), ask.request.clone());
         let mut checked = CheckedCall::for_refill(target, request, &owner.shared.rng);
-        checked.traceparent = call.traceparent.clone();
+        checked.handling.traceparent = call.handling.traceparent.clone();
         let attempt = AttemptDriver::new(owner, Arc::new(checked), None, deadline_at);
         Some((ask.id, attempt))
     }

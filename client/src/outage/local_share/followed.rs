@@ -69,11 +69,8 @@ fn starting(policy: &Policy, upstream: Option<&Upstream>) -> Vec<Bucket> {
         ..Bucket::new(&limit.name, &limit.dimension, cap, limit.per_us)
     };
     let at_start = |limit: &ProviderLimit| {
-        let cap = limit.start_cap.or(limit.cap);
-        bucket(
-            limit,
-            cap.unwrap_or_else(|| usual(&limit.dimension, limit.per_us)),
-        )
+        let usual = || usual(&limit.dimension, limit.per_us);
+        bucket(limit, limit.start_cap.or(limit.cap).unwrap_or_else(usual))
     };
     let of_target = policy.provider_limits.iter().filter_map(|limit| {
         if is_replaced(limit, own) {

@@ -63,19 +63,9 @@ pub(super) fn cap_of(limit: &ScopedLimit, call: &AdmitRequest, policy: &Policy) 
         None | Some(LabelName::TENANT) => &call.tenant,
         Some(name) => label(call, name),
     };
-    let of_tier = || {
-        let is_in = |tier| {
-            policy
-                .tiers
-                .get(tier)
-                .is_some_and(|it| lists(it, &call.tenant))
-        };
-        let mut caps = limit.tier_caps.iter();
-        caps.find_map(|(tier, cap)| is_in(tier).then_some(cap))
-    };
-    *spelt(&limit.caps, key)
-        .or_else(of_tier)
-        .unwrap_or(&limit.cap)
+    let is_in = |tier: &String| (policy.tiers.get(tier)).is_some_and(|it| lists(it, &call.tenant));
+    let of_tier = || Some(limit.tier_caps.iter().find(|it| is_in(it.0))?.1);
+    (spelt(&limit.caps, key).or_else(of_tier)).map_or(limit.cap, |it| *it)
 }
 
 /// The call's prices, as the cluster finds them in the policy. Unless it `has_patterns`, only an equal name and `*` match.
@@ -100,9 +90,9 @@ pub(super) fn prices_of<'a>(
 
 fn priced_upstream<'a>(
     call: &AdmitRequest,
-    policy: &'a Prices,
+    of: &'a Prices,
 ) -> Option<&'a weir_admission::Upstream> {
-    policy.upstream(&LabelValue::new(label(call, LabelName::PROVIDER)).ok()?)
+    of.upstream(&LabelValue::new(label(call, LabelName::PROVIDER)).ok()?)
 }
 
 /// The price of `units` in millionths of a dollar, rounded up; `None` without prices. A value without a price counts as the

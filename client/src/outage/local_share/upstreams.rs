@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use weir_admission::lean::IntoTree as _;
 use weir_admission::{HomeCandidate, LabelName, TargetName, home_among};
 use weir_proto::spelling::composed;
-use weir_proto::v1::{AdmitRequest, Policy, Upstream, UpstreamUse, UpstreamWeight};
+use weir_proto::v1::{AdmitRequest, Policy, Upstream, UpstreamWeight};
 use weir_proto::weights;
 
 /// Every cluster that routes also matches names by patterns.
@@ -22,13 +22,6 @@ pub(crate) struct Candidate {
     pub(crate) call: AdmitRequest,
     /// Whether it is avoided, and its `spill_after` in microseconds. It is used only if none of a lower rank ever can be.
     pub(crate) rank: (bool, u64),
-}
-
-/// What a target has said of the sizes of its upstreams.
-#[derive(Debug, Default)]
-pub(super) struct Sizes {
-    pub(super) upstreams: Vec<UpstreamUse>,
-    pub(super) weights: Vec<UpstreamWeight>,
 }
 
 /// A routed call as one that names this upstream as its `provider`.
@@ -84,14 +77,12 @@ impl LocalShares {
         let is_off = shares.is_some_and(|it| it.policy.affinity_wait_us == Some(0));
         let affinity = if is_off { 0 } else { call.affinity };
         let is_equal = |one: &Candidate, next: &Candidate| one.rank == next.rank;
-        let homes = all
-            .chunk_by(is_equal)
-            .map(|it| home_in(it, &all, shares, affinity));
+        let ranks = all.chunk_by(is_equal);
+        let homes = ranks.map(|it| home_in(it, &all, shares, affinity));
         let (homes, point) = (Vec::from_iter(homes), random());
         for (equals, home) in all.chunk_by_mut(is_equal).zip(homes) {
             let first = home.unwrap_or_else(|| {
-                let weight =
-                    |it: &Candidate| Some(shares?.sizes.row_for(&it.call)?.for_call(&it.call));
+                let weight = |it: &Candidate| Some(shares?.row_for(&it.call)?.for_call(&it.call));
                 let weights = equals.iter().map(|it| weight(it).map_or(1.0, f64::from));
                 drawn(&Vec::from_iter(weights), point)
             });
@@ -110,24 +101,19 @@ fn home_in(
     affinity: u64,
 ) -> Option<usize> {
     let (is_avoided, spill_after) = equals.first()?.rank;
-    let others = all
-        .iter()
-        .filter(|it| it.rank == (!is_avoided, spill_after));
-    let calls = Vec::from_iter(equals.iter().chain(others).map(|it| &it.call));
-    let names = Vec::from_iter(
-        calls
-            .iter()
-            .map(|it| composed(label(it, LabelName::PROVIDER))),
-    );
-    let peers = Vec::from_iter(calls.iter().zip(&names).map(|(call, name)| HomeCandidate {
+    let is_other = |it: &&Candidate| it.rank == (!is_avoided, spill_after);
+    let others = all.iter().filter(is_other);
+    let calls = equals.iter().chain(others).map(|it| &it.call);
+    let named = Vec::from_iter(calls.map(|it| (composed(label(it, LabelName::PROVIDER)), it)));
+    let peers = Vec::from_iter(named.iter().map(|(name, call)| HomeCandidate {
         name,
-        tokens_cap: shares.and_then(|it| it.sizes.row_for(call)?.tokens_cap),
-        slots: shares.and_then(|it| it.sizes.slots_for(call)),
+        tokens_cap: shares.and_then(|it| it.row_for(call)?.tokens_cap),
+        slots: shares.and_then(|it| it.slots_for(call)),
     }));
     home_among(affinity, &peers, |at| at < equals.len())
 }
 
-impl Sizes {
+impl Shares {
     /// The row for the call's model at its upstream.
     fn row_for(&self, call: &AdmitRequest) -> Option<&UpstreamWeight> {
         let upstream = label(call, LabelName::PROVIDER);

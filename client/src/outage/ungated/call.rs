@@ -32,16 +32,13 @@ impl UngatedKey {
 }
 
 /// What is known of an ungated call when it goes out. Its guard and the queue of reports share it.
-#[derive(Clone, Debug)]
-pub(crate) struct UngatedCall(Arc<Start>);
-
 #[derive(Debug)]
-struct Start {
-    key: UngatedKey,
+pub(crate) struct UngatedCall {
+    pub(super) key: UngatedKey,
     ask: AdmitRequest,
     sent_at: Instant,
     /// True if an ask may have got a grant that nobody has heard of, and the cluster can end that by a report.
-    may_have_grant: bool,
+    pub(super) may_have_grant: bool,
     /// True if no further report of the call would count, or none is to be sent.
     is_closed: AtomicBool,
 }
@@ -103,41 +100,29 @@ impl UngatedCall {
         ask: AdmitRequest,
         sent_at: Instant,
         may_have_grant: bool,
-    ) -> UngatedCall {
-        UngatedCall(Arc::new(Start {
+    ) -> Arc<UngatedCall> {
+        Arc::new(UngatedCall {
             key,
             ask,
             sent_at,
             may_have_grant,
             is_closed: AtomicBool::new(false),
-        }))
-    }
-
-    pub(super) fn key(&self) -> &UngatedKey {
-        &self.0.key
+        })
     }
 
     /// The upper bound in every dimension.
     pub(crate) fn bound(&self) -> BTreeMap<String, u64> {
-        let mut bound = self.0.ask.cost.clone();
-        bound.extend(self.0.ask.cost_max.clone());
+        let mut bound = self.ask.cost.clone();
+        bound.extend(self.ask.cost_max.clone());
         bound
     }
 
-    pub(super) fn may_have_grant(&self) -> bool {
-        self.0.may_have_grant
-    }
-
-    pub(super) fn close(&self) {
-        self.0.is_closed.store(true, Ordering::Relaxed);
-    }
-
-    pub(super) fn reopen(&self) {
-        self.0.is_closed.store(false, Ordering::Relaxed);
+    pub(super) fn set_closed(&self, is_closed: bool) {
+        self.is_closed.store(is_closed, Ordering::Relaxed);
     }
 
     pub(super) fn is_closed(&self) -> bool {
-        self.0.is_closed.load(Ordering::Relaxed)
+        self.is_closed.load(Ordering::Relaxed)
     }
 
     /// The call in a report. `is_billed`: the cluster reads responses, and estimates what is unknown.
@@ -147,10 +132,8 @@ impl UngatedCall {
         is_billed: bool,
         now: Instant,
     ) -> v1::UngatedCall {
-        let Start {
-            key, ask, sent_at, ..
-        } = &*self.0;
-        let age = now.saturating_duration_since(*sent_at);
+        let (key, ask) = (&self.key, &self.ask);
+        let age = now.saturating_duration_since(self.sent_at);
         let mut call = v1::UngatedCall {
             target: key.target.clone(),
             tenant: ask.tenant.clone(),
@@ -163,8 +146,8 @@ impl UngatedCall {
         };
         if !is_billed {
             call.actual = self.bound();
-            call.actual
-                .extend(end.into_iter().flat_map(|it| it.of_older_cluster.clone()));
+            let used = end.into_iter().flat_map(|it| it.of_older_cluster.clone());
+            call.actual.extend(used);
             return call;
         }
         (call.cost, call.cost_max) = (ask.cost.clone(), ask.cost_max.clone());

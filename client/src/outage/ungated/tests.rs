@@ -9,7 +9,7 @@ fn key(name: &str, id: u64) -> UngatedKey {
     UngatedKey::new(&target(name), &format!("id{id:05}"), id)
 }
 
-fn call(key: UngatedKey, tokens: u64, sent_at: Instant) -> UngatedCall {
+fn call(key: UngatedKey, tokens: u64, sent_at: Instant) -> Arc<UngatedCall> {
     let ask = v1::AdmitRequest {
         tenant: "acme".into(),
         priority: "p1".into(),
@@ -20,9 +20,9 @@ fn call(key: UngatedKey, tokens: u64, sent_at: Instant) -> UngatedCall {
 }
 
 /// Keeps a call of the target `a`, and returns it as its guard has it.
-fn running(ungated: &mut Ungated, id: u64) -> UngatedCall {
+fn running(ungated: &mut Ungated, id: u64) -> Arc<UngatedCall> {
     let mut call = call(key("a", id), 10, Instant::now());
-    assert_eq!(ungated.keep(&mut call), Kept::Yes);
+    assert!(ungated.keep(&mut call));
     call
 }
 
@@ -44,14 +44,13 @@ async fn a_call_is_reported_once_with_its_actual_use() {
     let start = Instant::now();
     let mut ungated = Ungated::default();
     let mut first = call(key("a/x", 1), 10, start);
-    assert_eq!(ungated.keep(&mut first), Kept::Yes);
-    assert_eq!(
+    assert!(ungated.keep(&mut first));
+    assert!(
         ungated.keep(&mut call(key("a/x", 1), 99, start)),
-        Kept::Yes,
         "the same attempt again"
     );
-    assert_eq!(ungated.keep(&mut call(key("a/y", 2), 20, start)), Kept::Yes);
-    assert_eq!(ungated.end(&first, ended(CallOutcome::Ok, 7)), Kept::Yes);
+    assert!(ungated.keep(&mut call(key("a/y", 2), 20, start)));
+    assert!(ungated.end(&first, ended(CallOutcome::Ok, 7)));
 
     let now = start + Duration::from_secs(5);
     let batch = ungated.next_report(&target("a/x"), false, now).unwrap();
@@ -75,7 +74,7 @@ async fn a_call_is_reported_once_with_its_actual_use() {
     );
     assert_eq!(ungated.len(), 0);
     let again = ungated.end(&first, ended(CallOutcome::Ok, 7));
-    assert_eq!(again, Kept::No, "already reported");
+    assert!(!again, "already reported");
     assert_eq!(
         ungated.answered(&batch.keys, &statuses),
         Reported::default()
@@ -149,11 +148,11 @@ async fn an_unsent_call_is_removed_unless_its_report_was_sent() {
     let start = Instant::now();
     let mut ungated = Ungated::default();
     let (call, not_sent) = (running(&mut ungated, 1), || ended(CallOutcome::NotSent, 0));
-    assert_eq!(ungated.end(&call, not_sent()), Kept::Yes);
+    assert!(ungated.end(&call, not_sent()));
     assert_eq!(ungated.len(), 0);
     let call = running(&mut ungated, 1);
     let batch = ungated.next_report(&target("a"), false, start).unwrap();
-    assert_eq!(ungated.end(&call, not_sent()), Kept::No);
+    assert!(!ungated.end(&call, not_sent()));
     let statuses = [ReportStatus::Dropped];
     assert_eq!(
         ungated.answered(&batch.keys, &statuses),
@@ -166,10 +165,7 @@ async fn an_unsent_call_that_may_have_a_grant_is_reported_but_not_counted() {
     let (now, mut ungated) = (Instant::now(), Ungated::default());
     let mut call = UngatedCall::new(key("a", 1), v1::AdmitRequest::default(), now, true);
     ungated.keep(&mut call);
-    assert_eq!(
-        ungated.end(&call, ended(CallOutcome::NotSent, 0)),
-        Kept::Yes
-    );
+    assert!(ungated.end(&call, ended(CallOutcome::NotSent, 0)));
     let batch = ungated.next_report(&target("a"), true, now).unwrap();
     assert_eq!(batch.calls[0].outcome(), CallOutcome::NotSent);
     let reported = ungated.answered(&batch.keys, &[ReportStatus::Settled]);
@@ -183,9 +179,9 @@ async fn a_use_that_comes_during_its_report_is_not_promised_but_is_in_the_next_o
         let mut ungated = Ungated::default();
         let call = running(&mut ungated, 1);
         let batch = ungated.next_report(&target("a"), false, start).unwrap();
-        assert_eq!(ungated.end(&call, ended(CallOutcome::Ok, 7)), Kept::No);
+        assert!(!ungated.end(&call, ended(CallOutcome::Ok, 7)));
         ungated.unanswered(&batch.keys, may_have_happened, start, start);
-        let is_promised = ungated.end(&call, ended(CallOutcome::Ok, 7)) == Kept::Yes;
+        let is_promised = ungated.end(&call, ended(CallOutcome::Ok, 7));
         assert_eq!(is_promised, !may_have_happened);
         let again = ungated.next_report(&target("a"), false, start).unwrap();
         assert_eq!(tokens(&again), [7]);
@@ -197,15 +193,11 @@ async fn the_queue_is_bounded() {
     let start = Instant::now();
     let mut ungated = Ungated::default();
     for id in 0..UNGATED_MAX as u64 {
-        assert_eq!(ungated.keep(&mut call(key("a", id), 1, start)), Kept::Yes);
+        assert!(ungated.keep(&mut call(key("a", id), 1, start)));
     }
-    assert_eq!(
-        ungated.keep(&mut call(key("a", u64::MAX), 1, start)),
-        Kept::No
-    );
-    assert_eq!(
+    assert!(!ungated.keep(&mut call(key("a", u64::MAX), 1, start)));
+    assert!(
         ungated.keep(&mut call(key("a", 0), 1, start)),
-        Kept::Yes,
         "already queued"
     );
     assert_eq!(ungated.len(), UNGATED_MAX);
@@ -293,12 +285,12 @@ async fn the_end_of_a_running_call_corrects_its_report_and_counts_once() {
             assert!(first.calls[0].running && first.calls[0].actual.is_empty());
             assert_eq!(first.calls[0].cost["tokens"], 10);
             if ends_in_flight {
-                assert_eq!(ungated.end(&call, ended(outcome, 7)), Kept::Yes);
+                assert!(ungated.end(&call, ended(outcome, 7)));
             }
             assert_eq!(ungated.answered(&first.keys, &charged).done, 1);
             if !ends_in_flight {
                 assert_eq!(ungated.len(), 0);
-                assert_eq!(ungated.end(&call, ended(outcome, 7)), Kept::Yes);
+                assert!(ungated.end(&call, ended(outcome, 7)));
             }
             let last = ungated.next_report(&target("a"), true, now).unwrap();
             let told = &last.calls[0];
@@ -362,7 +354,7 @@ async fn the_end_of_a_call_counts_if_the_cluster_was_upgraded_between_two_tries_
     let after = ungated.next_report(&target("a"), true, now).unwrap();
     ungated.answered(&after.keys, &[ReportStatus::Charged]);
 
-    assert_eq!(ungated.end(&call, ended(CallOutcome::Ok, 7)), Kept::Yes);
+    assert!(ungated.end(&call, ended(CallOutcome::Ok, 7)));
     let last = ungated.next_report(&target("a"), true, now).unwrap();
     assert_eq!(tokens(&last), [7]);
 }
