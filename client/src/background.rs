@@ -24,7 +24,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
 use weir_admission::TargetName;
 use weir_proto::frame::Charged;
 use weir_proto::v1::{
-    AdmitRequest, CancelRequest, GetTargetRequest, ReleaseRequest, ReportRequest, ReportStatus,
+    AdmitRequest, CancelRequest, GetTargetRequest, ReleaseRequest, ReportRequest,
 };
 
 /// A request that must reach the cluster although no caller waits for it.
@@ -65,9 +65,8 @@ struct Background {
     /// Jobs taken from the queue, by shard: one that does not answer must not hold up the others.
     jobs: BTreeMap<ShardKey, ShardJobs>,
     jobs_taken: usize,
-    fetching_routes: bool,
-    /// The routes are not fetched again before this.
-    fetch_routes_after: Instant,
+    /// The routes are not fetched again before this; `None` while they are being fetched.
+    fetch_routes_after: Option<Instant>,
 }
 
 #[derive(Default)]
@@ -88,8 +87,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut queue: mpsc::Receiver<Backgroun
         work: JoinSet::new(),
         jobs: BTreeMap::new(),
         jobs_taken: 0,
-        fetching_routes: false,
-        fetch_routes_after: Instant::now(),
+        fetch_routes_after: Some(Instant::now()),
     };
     // Aborted when it is dropped.
     let mut reload = JoinSet::new();
@@ -112,7 +110,10 @@ pub(crate) async fn run(shared: Arc<Shared>, mut queue: mpsc::Receiver<Backgroun
             () = tokio::time::sleep(TICK), if busy => {}
             // The reload task ends only by tokio's panic when no thread can be started to read the files.
             Some(_) = reload.join_next() => follow_certificates(&shared, &mut reload),
-            _ = refresh.tick() => background.refresh_routes(),
+            // A client that was never used stays silent.
+            _ = refresh.tick() => {
+                shared.routes_wanted.fetch_or(shared.shards().is_some(), Ordering::Relaxed);
+            }
         }
     }
     background.drain().await;
@@ -143,11 +144,8 @@ async fn keep_time(shared: Arc<Shared>) {
 
 fn follow_certificates(shared: &Arc<Shared>, tasks: &mut JoinSet<()>) {
     if let Some(tls) = shared.connections.dialer.tls() {
-        let shared = shared.clone();
-        tasks.spawn(
-            tls.clone()
-                .follow(move || shared.connections.reconnect_all()),
-        );
+        let (tls, shared) = (tls.clone(), shared.clone());
+        tasks.spawn(tls.follow(move || shared.connections.reconnect_all()));
     }
 }
 
@@ -159,43 +157,29 @@ impl Background {
             || self.shared.routes_wanted.load(Ordering::Relaxed)
     }
 
-    /// A client that was never used stays silent.
-    fn refresh_routes(&self) {
-        if self.shared.shards().is_some() {
-            self.shared.routes_wanted.store(true, Ordering::Relaxed);
-        }
-    }
-
     fn start_due_work(&mut self) {
         let now = Instant::now();
-        let reports_left = lock(&self.shared.ungated).len() > 0;
-        for probe in self.shared.shard_table.due_probes(reports_left, now) {
-            self.work
-                .spawn(other(send_probe(self.shared.clone(), probe)));
+        let shared = self.shared.clone();
+        let reports_left = lock(&shared.ungated).len() > 0;
+        for probe in shared.shard_table.due_probes(reports_left, now) {
+            self.work.spawn(other(send_probe(shared.clone(), probe)));
         }
-        for (node, shard) in lock(&self.shared.measurements).take_due() {
-            self.work
-                .spawn(other(self.shared.clone().ping(node, shard)));
+        for (node, shard) in lock(&shared.measurements).take_due() {
+            self.work.spawn(other(shared.clone().ping(node, shard)));
         }
         self.start_kept_releases(now);
         self.start_reports(now, false);
-        while let Some(target) = self.next_policy() {
-            self.work
-                .spawn(other(read_policy(self.shared.clone(), target)));
+        while self.work.len() < 2 * JOBS_IN_FLIGHT_MAX
+            && let Some(target) = lock(&shared.shares).next_wanted()
+        {
+            self.work.spawn(other(read_policy(shared.clone(), target)));
         }
-        let wanted = self.shared.routes_wanted.load(Ordering::Relaxed);
-        if wanted && !self.fetching_routes && self.fetch_routes_after <= now {
-            self.shared.routes_wanted.store(false, Ordering::Relaxed);
-            self.fetching_routes = true;
-            self.work.spawn(fetch_routes(self.shared.clone()));
+        if self.fetch_routes_after.is_some_and(|at| at <= now)
+            && shared.routes_wanted.swap(false, Ordering::Relaxed)
+        {
+            self.fetch_routes_after = None;
+            self.work.spawn(fetch_routes(shared));
         }
-    }
-
-    fn next_policy(&self) -> Option<TargetName> {
-        if self.work.len() >= 2 * JOBS_IN_FLIGHT_MAX {
-            return None;
-        }
-        lock(&self.shared.shares).next_wanted()
     }
 
     fn start_kept_releases(&mut self, now: Instant) {
@@ -207,11 +191,10 @@ impl Background {
 
     /// Sends the reports that are due. `is_draining`: without their pace, and also to shards that are out.
     fn start_reports(&mut self, now: Instant, is_draining: bool) {
-        let due = {
-            let mut ungated = lock(&self.shared.ungated);
-            lock(&self.shared.counts).reports_lost += ungated.expire(now);
-            ungated.due_targets()
-        };
+        let mut ungated = lock(&self.shared.ungated);
+        lock(&self.shared.counts).reports_lost += ungated.expire(now);
+        let due = ungated.due_targets();
+        drop(ungated);
         for target in due {
             let Some(shard) = self.shared.shard_of(&target) else {
                 continue;
@@ -275,13 +258,12 @@ impl Background {
                 self.start_jobs(shard);
             }
             Some(Subtask::Routes { learned }) => {
-                self.fetching_routes = false;
                 let pause = if learned {
                     REFRESH_MIN
                 } else {
                     self.shared.rng.between(PROBE_MIN, PROBE_MAX)
                 };
-                self.fetch_routes_after = Instant::now() + pause;
+                self.fetch_routes_after = Some(Instant::now() + pause);
             }
             Some(Subtask::Other) | None => {}
         }
@@ -318,23 +300,19 @@ async fn run_job(shared: Arc<Shared>, shard: ShardKey, mut job: BackgroundJob) -
     let try_timeout = shared.options.try_timeout;
     let undelivered = match &mut job.kind {
         BackgroundJobKind::Release(request, charged) => loop {
-            let delivered = shared
-                .deliver_release(&destination, request, until, job.again)
-                .await;
-            match delivered {
+            let sent = shared.deliver_release(&destination, request, until, job.again);
+            match sent.await {
                 Err(failure) if shared.amend(request, &failure, charged.get()) => {}
                 delivered => break delivered.err(),
             }
         },
-        BackgroundJobKind::Cancel(request) => shared
-            .deliver_on(&destination, &*request, try_timeout, until, job.again)
-            .await
-            .err(),
+        BackgroundJobKind::Cancel(request) => {
+            let sent = shared.deliver_on(&destination, &*request, try_timeout, until, job.again);
+            sent.await.err()
+        }
         BackgroundJobKind::CancelOnce(request) => {
-            let sent = shared
-                .send_to(&destination, &*request, shared.try_timeout(shard) * 2)
-                .await;
-            if let Err(failure) = sent {
+            let timeout = shared.try_timeout(shard) * 2;
+            if let Err(failure) = shared.send_to(&destination, &*request, timeout).await {
                 tracing::debug!(?failure, "a late grant was not returned at once");
             }
             None
@@ -441,14 +419,10 @@ async fn send_report(shared: Arc<Shared>, batch: Batch) {
     let now = Instant::now();
     let mut ungated = lock(&shared.ungated);
     let reported = match delivered.map_err(Failure::into_error) {
-        Ok(answer) => {
-            let statuses: Vec<ReportStatus> = answer.statuses().collect();
-            ungated.answered(&batch.keys, &statuses)
-        }
+        Ok(answer) => ungated.answered(&batch.keys, &Vec::from_iter(answer.statuses())),
         Err(error) if error.is_retryable() => {
-            shared
-                .shard_table
-                .delay_reports(shared.shard_of(&batch.target), named, now);
+            let shard = shared.shard_of(&batch.target);
+            shared.shard_table.delay_reports(shard, named, now);
             ungated.unanswered(&batch.keys, error.may_have_happened(), sent_at, now)
         }
         Err(error) => {

@@ -77,14 +77,12 @@ impl Client {
         let shared = Arc::new(Shared::new(runtime.clone(), options, dialer, routes, rng));
         let (jobs, queue) = mpsc::channel(JOBS_QUEUED_MAX);
         let background = runtime.spawn(background::run(shared.clone(), queue));
-        Ok(Client {
-            owner: Arc::new(Owner {
-                shared,
-                jobs,
-                background,
-            }),
-            prepaid,
-        })
+        let owner = Arc::new(Owner {
+            shared,
+            jobs,
+            background,
+        });
+        Ok(Client { owner, prepaid })
     }
 
     /// Connects to one certain node with this client's credentials, for requests without routing and retries.
@@ -126,10 +124,8 @@ impl Client {
         {
             return Ok(answer);
         }
-        self.owner
-            .attempt(call, ticket, deadline_at)?
-            .decide()
-            .await
+        let mut attempt = self.owner.attempt(call, ticket, deadline_at)?;
+        attempt.decide().await
     }
 
     fn prepaid_for(&self, call: &Call) -> Option<&Arc<Prepaid>> {
@@ -284,12 +280,10 @@ impl Client {
             let _flushed = tokio::time::timeout_at(until, prepaid.flush()).await;
         }
         match Arc::into_inner(self.owner) {
-            Some(Owner {
-                jobs, background, ..
-            }) => {
-                drop(jobs);
+            Some(owner) => {
+                drop((owner.shared, owner.jobs));
                 // The task ends by itself in about the same time, so the result does not matter.
-                let _ended = tokio::time::timeout_at(until, background).await;
+                let _ended = tokio::time::timeout_at(until, owner.background).await;
             }
             None => shared.drained(until).await,
         }
@@ -322,13 +316,10 @@ impl Owner {
         !self.background.is_finished()
     }
 
-    /// Queues the release of a grant; `again` if it was sent before.
-    pub(crate) fn release_later(&self, target: TargetName, request: ReleaseRequest, again: bool) {
-        self.queue_job(
-            target,
-            BackgroundJobKind::Release(Box::new(request), Charged::default()),
-            again,
-        );
+    /// Queues the release of a grant.
+    pub(crate) fn release_later(&self, target: TargetName, request: ReleaseRequest) {
+        let kind = BackgroundJobKind::Release(Box::new(request), Charged::default());
+        self.queue_job(target, kind, false);
     }
 
     /// Queues a job; `again` if its request was sent before.

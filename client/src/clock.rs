@@ -4,6 +4,8 @@
 //! fast or slow. That is good enough for a timeout, but the cap depends on how old a grant really is.
 
 use crate::limits::CLOCK_READINGS_MAX;
+#[cfg(any(target_os = "linux", target_os = "macos"))]
+use rustix::time;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant;
 
@@ -125,16 +127,6 @@ impl Stopwatch {
     }
 }
 
-#[cfg(test)]
-impl From<Instant> for Moment {
-    fn from(timer: Instant) -> Moment {
-        Moment {
-            timer,
-            machine: None,
-        }
-    }
-}
-
 impl MachineClocks {
     fn read() -> Option<MachineClocks> {
         Some(MachineClocks {
@@ -143,33 +135,20 @@ impl MachineClocks {
         })
     }
 
-    #[cfg(target_os = "linux")]
     fn raw() -> Option<Duration> {
-        use rustix::time::{ClockId, clock_gettime};
-        clock_gettime(ClockId::MonotonicRaw).try_into().ok()
+        cfg_select! {
+            target_os = "linux" => time::clock_gettime(time::ClockId::MonotonicRaw).try_into().ok(),
+            _ => None,
+        }
     }
 
-    #[cfg(not(target_os = "linux"))]
-    fn raw() -> Option<Duration> {
-        None
-    }
-
-    #[cfg(target_os = "linux")]
     fn boot() -> Option<Duration> {
-        use rustix::time::{ClockId, clock_gettime};
-        clock_gettime(ClockId::Boottime).try_into().ok()
-    }
-
-    /// Here timers run on `CLOCK_UPTIME_RAW`, and it is `CLOCK_MONOTONIC` that counts suspension.
-    #[cfg(target_os = "macos")]
-    fn boot() -> Option<Duration> {
-        use rustix::time::{ClockId, clock_gettime};
-        clock_gettime(ClockId::Monotonic).try_into().ok()
-    }
-
-    #[cfg(not(any(target_os = "linux", target_os = "macos")))]
-    fn boot() -> Option<Duration> {
-        None
+        cfg_select! {
+            target_os = "linux" => time::clock_gettime(time::ClockId::Boottime).try_into().ok(),
+            // Here timers run on `CLOCK_UPTIME_RAW`, and it is `CLOCK_MONOTONIC` that counts suspension.
+            target_os = "macos" => time::clock_gettime(time::ClockId::Monotonic).try_into().ok(),
+            _ => None,
+        }
     }
 }
 
@@ -178,6 +157,15 @@ mod tests {
     use super::*;
 
     const MS: Duration = Duration::from_millis(1);
+
+    impl From<Instant> for Moment {
+        fn from(timer: Instant) -> Moment {
+            Moment {
+                timer,
+                machine: None,
+            }
+        }
+    }
 
     #[test]
     fn neither_suspension_nor_ntp_hides_time() {

@@ -26,16 +26,10 @@ impl Client {
         request: &mut wire::AdmitRequest,
     ) -> Result<wire::AdmitResponse, Error> {
         let destination = leader_of(&request.target)?;
-        let numbers = Arc::new(Mutex::new(Numbers {
-            last: request.ask,
-            is_spent: false,
-        }));
-        let ask = SingleAsk {
-            request: request.clone(),
-            numbers: numbers.clone(),
-        };
-        let answer = self.deliver(&destination, ask).await;
-        request.ask = lock(&numbers).last;
+        let (ask, is_spent) = (request.clone(), false);
+        let tries = SingleAsk(Arc::new(Mutex::new(Tries { ask, is_spent })));
+        let answer = self.deliver(&destination, tries.clone()).await;
+        request.ask = lock(&tries.0).ask.ask;
         answer
     }
 
@@ -56,31 +50,29 @@ impl Client {
     }
 }
 
-/// An ask, with the numbers that all its tries share.
+/// An ask, whose number all its tries share.
 #[derive(Clone)]
-struct SingleAsk {
-    request: wire::AdmitRequest,
-    numbers: Arc<Mutex<Numbers>>,
-}
+struct SingleAsk(Arc<Mutex<Tries>>);
 
-struct Numbers {
-    last: u32,
-    /// True if a try with the number `last` may have been decided.
+struct Tries {
+    ask: wire::AdmitRequest,
+    /// True if a try with the ask's present number may have been decided.
     is_spent: bool,
 }
 
-impl Numbers {
-    /// The number for a try that is about to be sent.
-    fn spend(&mut self) -> u32 {
+impl Tries {
+    /// The ask for a try that is about to be sent.
+    fn spend(&mut self) -> wire::AdmitRequest {
         if std::mem::replace(&mut self.is_spent, true) {
-            let next = match spare_numbers(self.last) {
-                Some(_) => next_stride(self.last),
-                None => self.last.checked_add(1),
+            let last = self.ask.ask;
+            let next = match spare_numbers(last) {
+                Some(_) => next_stride(last),
+                None => last.checked_add(1),
             };
             // A repeated number is charged once too, but its grant may be too old.
-            self.last = next.unwrap_or(self.last);
+            self.ask.ask = next.unwrap_or(last);
         }
-        self.last
+        self.ask.clone()
     }
 }
 
@@ -90,22 +82,23 @@ impl Rpc for SingleAsk {
     const IS_ASK: bool = true;
 
     async fn send(request: Request<Self>, channel: Channel) -> Unary<Self::Answer> {
-        let (metadata, extensions, SingleAsk { request, numbers }) = request.into_parts();
-        let mut ask = request;
-        if ask.answer_within_us == 0 {
+        let (metadata, extensions, SingleAsk(tries)) = request.into_parts();
+        let mut answer_within_us = lock(&tries).ask.answer_within_us;
+        if answer_within_us == 0 {
             let begun = Instant::now();
             // A node that hangs or is down is thus never sent the ask.
             Rpc::send(Request::new(wire::RoutesRequest {}), channel.clone()).await?;
             let window = SHOWN_WINDOW_ROUND_TRIPS * begun.elapsed() + SHOWN_WINDOW_MARGIN;
-            ask.answer_within_us = micros(window);
+            answer_within_us = micros(window);
         }
-        ask.ask = lock(&numbers).spend();
+        let mut ask = lock(&tries).spend();
+        ask.answer_within_us = answer_within_us;
         let answer = AdmissionServiceClient::new(channel)
             .max_decoding_message_size(ANSWER_BYTES_MAX)
             .admit(Request::from_parts(metadata, extensions, ask))
             .await;
         if let Err(status) = &answer {
-            lock(&numbers).is_spent = Failure::of(status).may_have_happened;
+            lock(&tries).is_spent = Failure::of(status).may_have_happened;
         }
         answer
     }

@@ -47,7 +47,7 @@ type Answered = (u64, Result<wire::ReadHistoryResponse, Failure>);
 fn merged(answers: Vec<Answered>) -> Result<History, Error> {
     let mut history = History::default();
     let mut points = Sum::default();
-    let mut any_answer = false;
+    let nodes = answers.len();
     for (node, answer) in answers {
         let answer = match answer {
             Ok(answer) => answer,
@@ -58,18 +58,14 @@ fn merged(answers: Vec<Answered>) -> Result<History, Error> {
                 continue;
             }
         };
-        any_answer = true;
         if !answer.trouble.is_empty() {
             history.troubled_nodes.push((node, answer.trouble));
         }
-        if answer.oldest_unix_s > 0
-            && (history.oldest_unix_s == 0 || answer.oldest_unix_s < history.oldest_unix_s)
-        {
-            history.oldest_unix_s = answer.oldest_unix_s;
-        }
+        let known = [history.oldest_unix_s, answer.oldest_unix_s].into_iter();
+        history.oldest_unix_s = known.filter(|it| *it > 0).min().unwrap_or(0);
         points.add(answer.points);
     }
-    if !any_answer {
+    if history.missing_nodes.len() == nodes {
         return Err(Error::unavailable("no node returned its history"));
     }
     history.points = points.into_points();

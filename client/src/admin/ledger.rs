@@ -228,21 +228,14 @@ impl LedgerRow {
     }
 
     fn place(&self) -> impl Ord {
-        (
-            self.tenant.is_none(),
-            &self.tenant,
-            &self.value,
-            &self.label,
-        )
+        let is_overflow = self.tenant.is_none();
+        (is_overflow, &self.tenant, &self.value, &self.label)
     }
 }
 
 fn read_row(row: wire::LedgerRow) -> Result<LedgerRow, Error> {
-    let sum = |digits: &str| {
-        digits
-            .parse()
-            .map_err(|_| Error::internal(format!("the ledger has {digits:?} for a sum")))
-    };
+    let malformed = |it: &str| Error::internal(format!("the ledger has {it:?} for a sum"));
+    let sum = |digits: &str| digits.parse().map_err(|_| malformed(digits));
     Ok(LedgerRow {
         settled_pico_usd: sum(&row.settled_pico_usd)?,
         estimated_pico_usd: sum(&row.estimated_pico_usd)?,

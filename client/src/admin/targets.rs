@@ -133,10 +133,8 @@ impl Client {
         let request = wire::GetTargetRequest {
             target: target.to_owned(),
         };
-        let answer = self.ask_leader(target, request).await?;
-        answer
-            .target
-            .ok_or_else(|| Error::internal("answer without a target"))
+        let found = self.ask_leader(target, request).await?.target;
+        found.ok_or_else(|| Error::internal("answer without a target"))
     }
 
     /// Lists the targets of all shards, and the shards whose leader did not answer.

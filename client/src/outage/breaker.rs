@@ -47,18 +47,6 @@ struct Outage {
     ungated: u64,
 }
 
-/// Whether a call asks the shard, or is decided by the mode.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    /// Ask; without an answer the call is deferred locally.
-    Ask,
-    /// Let the mode decide, without asking.
-    UseMode {
-        /// When the outage began.
-        since: Instant,
-    },
-}
-
 /// An outage that has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EndedOutage {
@@ -79,12 +67,12 @@ impl Breaker {
         }
     }
 
-    /// What a call that needs the shard does now.
-    pub(crate) fn verdict(&mut self, now: Instant) -> Verdict {
+    /// Records that a call needs the shard. If that is out, the mode decides without asking, and this returns since when.
+    pub(crate) fn needed(&mut self, now: Instant) -> Option<Instant> {
         self.last_call_at = now;
         match self.state {
-            State::Answering | State::Silent(_) => Verdict::Ask,
-            State::Out(Outage { since, .. }) => Verdict::UseMode { since },
+            State::Answering | State::Silent(_) => None,
+            State::Out(Outage { since, .. }) => Some(since),
         }
     }
 
@@ -320,12 +308,12 @@ mod tests {
     async fn silence_becomes_an_outage_after_the_configured_time() {
         let start = Instant::now();
         let mut breaker = Breaker::new(start);
-        assert_eq!(breaker.verdict(start), Verdict::Ask);
+        assert_eq!(breaker.needed(start), None);
         assert_eq!(
             None,
             breaker.unprobed(at(start, 1_000), at(start, 1_250), AFTER)
         );
-        assert_eq!(breaker.verdict(at(start, 1_300)), Verdict::Ask);
+        assert_eq!(breaker.needed(at(start, 1_300)), None);
         assert_eq!(
             None,
             breaker.unprobed(at(start, 3_700), at(start, 3_999), AFTER)
@@ -342,10 +330,7 @@ mod tests {
             "begins only once"
         );
         let since = at(start, 1_000);
-        assert_eq!(
-            breaker.verdict(at(start, 4_001)),
-            Verdict::UseMode { since }
-        );
+        assert_eq!(breaker.needed(at(start, 4_001)), Some(since));
     }
 
     #[tokio::test(start_paused = true)]
@@ -355,7 +340,7 @@ mod tests {
         assert_eq!(breaker.answered(start), None);
         let later = at(start, 3_600_000);
         assert_eq!(None, breaker.unprobed(later, at(later, 250), AFTER));
-        assert_eq!(breaker.verdict(at(later, 300)), Verdict::Ask);
+        assert_eq!(breaker.needed(at(later, 300)), None);
     }
 
     #[tokio::test(start_paused = true)]
@@ -388,16 +373,13 @@ mod tests {
     async fn with_zero_the_mode_decides_at_the_first_missing_answer() {
         let start = Instant::now();
         let mut breaker = Breaker::new(start);
-        assert_eq!(breaker.verdict(start), Verdict::Ask);
+        assert_eq!(breaker.needed(start), None);
         assert!(
             breaker
                 .unprobed(start, at(start, 1), Duration::ZERO)
                 .is_some()
         );
-        assert_eq!(
-            breaker.verdict(at(start, 2)),
-            Verdict::UseMode { since: start }
-        );
+        assert_eq!(breaker.needed(at(start, 2)), Some(start));
     }
 
     #[tokio::test(start_paused = true)]
@@ -432,12 +414,9 @@ mod tests {
         let start = Instant::now();
         let mut breaker = Breaker::new(start);
         assert!(breaker.unprobed(start, at(start, 3_000), AFTER).is_some());
-        assert!(matches!(
-            breaker.verdict(at(start, 4_000)),
-            Verdict::UseMode { .. }
-        ));
+        assert!(breaker.needed(at(start, 4_000)).is_some());
         assert_eq!(breaker.forget_if_idle(at(start, 33_999)), None);
         assert!(breaker.forget_if_idle(at(start, 34_000)).is_some());
-        assert_eq!(breaker.verdict(at(start, 34_001)), Verdict::Ask);
+        assert_eq!(breaker.needed(at(start, 34_001)), None);
     }
 }

@@ -56,8 +56,8 @@ pub(super) struct Asks {
     sent: u64,
     /// True from a prepaid grant until the next pause, while the key is known to be prepaid. Otherwise only a call's
     /// own ask may find that out.
-    is_proven: bool,
-    not_before: Micros,
+    pub(super) is_proven: bool,
+    pub(super) not_before: Micros,
     /// The last pause after an ordinary grant; zero after a prepaid one.
     pause: Micros,
     round_trip: Micros,
@@ -72,14 +72,6 @@ pub(super) struct Asks {
 impl Asks {
     pub(super) fn is_empty(&self) -> bool {
         self.pending.is_empty()
-    }
-
-    pub(super) fn is_proven(&self) -> bool {
-        self.is_proven
-    }
-
-    pub(super) fn not_before(&self) -> Micros {
-        self.not_before
     }
 
     /// How long before it is needed a grant is asked for.
@@ -98,18 +90,16 @@ impl Asks {
 
     /// The calls that the cache and the asks together should cover, and the size of a further ask.
     pub(super) fn plan(&mut self, demand: &Demand, waiting: u64, now: Micros) -> (u64, u64) {
-        let calls = demand.calls();
-        let during_lead = calls.saturating_mul(self.lead()) / demand.validity();
+        let calls = demand.calls;
+        let during_lead = calls.saturating_mul(self.lead()) / demand.validity;
         let during_lead = during_lead.min(calls.saturating_mul(PREPAID_VALIDITIES_AHEAD_MAX));
         if self.is_contended(now) {
             let wanted = calls.max(during_lead) + waiting;
             return (wanted, wanted.div_ceil(PREPAID_ASKS_MIN));
         }
         (self.cut_to, self.places) = (None, None);
-        (
-            (calls / 5).max(during_lead).max(1) + waiting,
-            calls + waiting,
-        )
+        let wanted = (calls / 5).max(during_lead).max(1);
+        (wanted + waiting, calls + waiting)
     }
 
     /// The calls that the pending asks will probably bring.

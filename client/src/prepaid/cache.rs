@@ -89,11 +89,11 @@ impl<W> GrantCache<W> {
         if self.is_closed || !is_busy || lack == Lack::TooLarge {
             return Err(Miss::Single);
         }
-        if !self.asks.is_proven() {
-            if !self.asks.is_empty() || now < self.asks.not_before() {
+        if !self.asks.is_proven {
+            if !self.asks.is_empty() || now < self.asks.not_before {
                 return Err(Miss::Single);
             }
-            let ask = self.asks.send(&self.key, self.demand.calls(), costs, now);
+            let ask = self.asks.send(&self.key, self.demand.calls, costs, now);
             return Err(Miss::First(Box::new(ask)));
         }
         self.demand.ran_dry();
@@ -112,7 +112,7 @@ impl<W> GrantCache<W> {
     #[inline(always)]
     fn try_take(&mut self, costs: &Costs, now: Micros) -> Result<Permit, Lack> {
         // Until the first grant, the mean may be that of a single call.
-        if self.asks.is_proven() && self.demand.is_outsize(costs) {
+        if self.asks.is_proven && self.demand.is_outsize(costs) {
             return Err(Lack::TooLarge);
         }
         if !self.waiters.is_empty() {
@@ -317,7 +317,7 @@ impl<W> GrantCache<W> {
         let ask_at = self.ask_ahead(now, actions);
         actions.extend(self.cancelled.drain(..).map(Action::Cancel));
         self.wants_poll();
-        let idle_at = self.demand.busy_until() + PREPAID_IDLE_US;
+        let idle_at = self.demand.busy_until + PREPAID_IDLE_US;
         let is_unused = self.grants.is_empty() && self.asks.is_empty() && self.waiters.is_empty();
         if is_unused && (self.is_closed || now >= idle_at) {
             self.is_closed = true;
@@ -335,7 +335,7 @@ impl<W> GrantCache<W> {
     fn serve_waiters(&mut self, now: Micros, actions: &mut Vec<Action<W>>) {
         while let Some((place, costs)) = self.waiters.first() {
             let started = self.grants.start(&costs, now);
-            if matches!(started, Err(Lack::Empty)) && self.asks.is_proven() {
+            if matches!(started, Err(Lack::Empty)) && self.asks.is_proven {
                 break;
             }
             actions.extend(self.waiters.leave(place).map(|caller| match started {
@@ -353,26 +353,26 @@ impl<W> GrantCache<W> {
     /// Returns when an ask may next be due by the time alone.
     fn ask_ahead(&mut self, now: Micros, actions: &mut Vec<Action<W>>) -> Option<Micros> {
         self.spare = 0;
-        if !self.asks.is_proven() {
+        if !self.asks.is_proven {
             return None;
         }
         if self.waiters.is_empty() && !self.demand.is_busy(now) {
             self.cancel_asks();
             return None;
         }
-        if now < self.asks.not_before() {
-            return Some(self.asks.not_before());
+        if now < self.asks.not_before {
+            return Some(self.asks.not_before);
         }
         let (wanted, size) = self.asks.plan(&self.demand, self.waiters.len() as u64, now);
         let (cached, stale_at) = self.grants.available(self.asks.lead(), now);
         while cached + self.asks.expected_calls() < wanted && self.asks.has_room() {
-            let ask = self.asks.send(&self.key, size, self.demand.mean(), now);
+            let ask = self.asks.send(&self.key, size, &self.demand.mean, now);
             actions.push(Action::Ask(ask));
         }
         if self.asks.has_room() {
             self.spare = (cached + self.asks.expected_calls()).saturating_sub(wanted) + 1;
         }
-        let quiet_at = Some(self.demand.busy_until()).filter(|at| now < *at);
+        let quiet_at = Some(self.demand.busy_until).filter(|at| now < *at);
         stale_at.into_iter().chain(quiet_at).min()
     }
 }

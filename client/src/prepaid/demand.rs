@@ -14,15 +14,15 @@ use weir_admission::limits::UNITS_MAX;
 #[derive(Default)]
 pub(super) struct Demand {
     /// The time for which calls start on one grant. Arrivals are counted in intervals of this length.
-    validity: Micros,
+    pub(super) validity: Micros,
     interval_ends_at: Micros,
     arrivals: u64,
     last_arrivals: u64,
     /// The calls that the key could start in one validity.
-    calls: u64,
+    pub(super) calls: u64,
     /// Until this time, the key has enough calls to be worth a grant.
-    busy_until: Micros,
-    mean: Costs,
+    pub(super) busy_until: Micros,
+    pub(super) mean: Costs,
     /// A call above this asks singly.
     largest: Costs,
     /// The calls of the last grant.
@@ -128,21 +128,5 @@ impl Demand {
 
     pub(super) fn is_busy(&self, now: Micros) -> bool {
         now < self.busy_until
-    }
-
-    pub(super) fn busy_until(&self) -> Micros {
-        self.busy_until
-    }
-
-    pub(super) fn calls(&self) -> u64 {
-        self.calls
-    }
-
-    pub(super) fn validity(&self) -> Micros {
-        self.validity
-    }
-
-    pub(super) fn mean(&self) -> &Costs {
-        &self.mean
     }
 }

@@ -86,13 +86,6 @@ struct Suspicion {
     until: Instant,
 }
 
-/// The leader, as named by a node that does not lead.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Hint {
-    /// Address of the leader's client API.
-    pub(crate) address: Address,
-}
-
 /// Why the answer to a `Routes` request is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RoutesError {
@@ -123,9 +116,7 @@ impl Routes {
 
     /// The shard of a target; `None` while the cluster is unknown.
     pub(crate) fn shard_of(&self, target: &TargetName) -> Option<ShardId> {
-        self.known
-            .as_ref()
-            .map(|known| shard_of(target, known.shards))
+        Some(shard_of(target, self.shards()?))
     }
 
     /// Number of shards; `None` while the cluster is unknown.
@@ -135,13 +126,8 @@ impl Routes {
 
     /// The node to ask about a shard, or with `None` about the cluster.
     pub(crate) fn node_for(&self, shard: Option<ShardId>) -> Address {
-        match shard {
-            None => self.any.clone(),
-            Some(shard) => match self.guesses.get(&shard) {
-                Some(guess) => guess.address.clone(),
-                None => self.any.clone(),
-            },
-        }
+        let guess = shard.and_then(|shard| self.guesses.get(&shard));
+        guess.map_or(&self.any, |it| &it.address).clone()
     }
 
     /// The shard's leader by the last routes, wherever the search has moved since.
@@ -173,10 +159,8 @@ impl Routes {
             return Err(RoutesError::NoNodes);
         }
         self.are_doubtful = may_be_empty(routes);
-        if let Some(known) = self
-            .known
-            .as_ref()
-            .filter(|it| it.drawn_id != drawn_id(routes))
+        if let Some(known) = &self.known
+            && known.drawn_id != drawn_id(routes)
         {
             known.check_successor(routes)?;
             if self.are_doubtful {
@@ -189,19 +173,11 @@ impl Routes {
             let Some(address) = nodes.get(&route.leader) else {
                 continue;
             };
-            let shard = ShardId(route.shard);
-            let newer = self
-                .guesses
-                .get(&shard)
-                .is_none_or(|guess| guess.term < route.term);
-            if newer && route.shard < routes.shards {
-                self.guesses.insert(
-                    shard,
-                    Guess {
-                        address: address.clone(),
-                        term: route.term,
-                    },
-                );
+            let (shard, term) = (ShardId(route.shard), route.term);
+            let is_newer = self.guesses.get(&shard).is_none_or(|it| it.term < term);
+            if is_newer && route.shard < routes.shards {
+                let address = address.clone();
+                self.guesses.insert(shard, Guess { address, term });
             }
         }
         let is_member = |address: &Address| nodes.values().any(|node| node == address);
@@ -210,11 +186,8 @@ impl Routes {
             .retain(|address, _| is_member(address) || self.seeds.contains(address));
         // A level never falls, but a node may lag behind, or not even have heard of the drawn id yet.
         let is_same = |it: &&Known| [&*it.drawn_id, &*it.cluster_id].contains(&drawn_id(routes));
-        let before = self
-            .known
-            .as_ref()
-            .filter(is_same)
-            .map_or(0, |it| it.feature_level);
+        let before = self.known.as_ref().filter(is_same);
+        let before = before.map_or(0, |it| it.feature_level);
         self.known = Some(Known {
             feature_level: routes.feature_level.max(before),
             cluster_id: routes.cluster_id.clone(),
@@ -235,10 +208,9 @@ impl Routes {
     }
 
     fn check(&self, routes: &RoutesResponse) -> Result<(), RoutesError> {
-        if routes.shards == 0 || routes.shards > SHARDS_MAX {
-            return Err(RoutesError::Shards {
-                shards: routes.shards,
-            });
+        let shards = routes.shards;
+        if shards == 0 || shards > SHARDS_MAX {
+            return Err(RoutesError::Shards { shards });
         }
         let Some(known) = &self.known else {
             return Ok(());
@@ -249,11 +221,9 @@ impl Routes {
                 other: routes.cluster_id.clone(),
             });
         }
-        if known.shards != routes.shards {
-            return Err(RoutesError::ShardsChanged {
-                from: known.shards,
-                to: routes.shards,
-            });
+        let (from, to) = (known.shards, shards);
+        if from != to {
+            return Err(RoutesError::ShardsChanged { from, to });
         }
         Ok(())
     }
@@ -265,21 +235,18 @@ impl Routes {
         &mut self,
         shard: ShardId,
         from: &Address,
-        hint: Option<&Hint>,
+        hint: Option<&Address>,
         now: Instant,
     ) -> bool {
         let guess = self.node_for(Some(shard));
         if guess != *from {
             // Another call has moved the guess in the meantime.
-            return hint.is_some_and(|hint| hint.address == guess);
+            return hint == Some(&guess);
         }
-        let next = match hint {
-            Some(hint) if hint.address != *from && !self.is_avoided(&hint.address, now) => {
-                hint.address.clone()
-            }
-            Some(_) | None => self.after(from, now),
-        };
-        let followed = hint.is_some_and(|hint| hint.address == next && next != *from);
+        let is_avoided = |node| self.penalty_of(node, now) >= Some(PENALTY_TO_AVOID);
+        let usable = hint.filter(|hint| *hint != from && !is_avoided(*hint));
+        let next = usable.cloned().unwrap_or_else(|| self.after(from, now));
+        let followed = hint == Some(&next) && next != *from;
         if followed && !self.nodes().contains(&&next) {
             // A new member, which may outlive all that are known.
             self.any = next.clone();
@@ -297,13 +264,10 @@ impl Routes {
         now: Instant,
     ) {
         self.suspects.retain(|_, suspicion| now < suspicion.until);
-        let until = now + SUSPECT_FOR;
-        let suspicion = self
-            .suspects
-            .entry(from.clone())
-            .or_insert(Suspicion { penalty: 0, until });
-        suspicion.penalty = suspicion.penalty.saturating_add(penalty);
-        suspicion.until = until;
+        let before = self.penalty_of(from, now).unwrap_or(0);
+        let (penalty, until) = (before.saturating_add(penalty), now + SUSPECT_FOR);
+        self.suspects
+            .insert(from.clone(), Suspicion { penalty, until });
         let next = self.after(from, now);
         if self.any == *from {
             self.any = next.clone();
@@ -333,16 +297,10 @@ impl Routes {
         self.set_guess(shard, by.clone());
     }
 
-    /// True if hints to this node are ignored for now.
-    fn is_avoided(&self, address: &Address, now: Instant) -> bool {
-        let suspicion = self.suspects.get(address);
-        suspicion.is_some_and(|it| it.penalty >= PENALTY_TO_AVOID && now < it.until)
-    }
-
-    fn is_suspect(&self, address: &Address, now: Instant) -> bool {
-        self.suspects
-            .get(address)
-            .is_some_and(|suspicion| now < suspicion.until)
+    /// The sum of a node's penalties; `None` unless it is suspect.
+    fn penalty_of(&self, address: &Address, now: Instant) -> Option<u32> {
+        let suspicion = self.suspects.get(address).filter(|it| now < it.until)?;
+        Some(suspicion.penalty)
     }
 
     fn set_guess(&mut self, shard: ShardId, address: Address) {
@@ -362,15 +320,13 @@ impl Routes {
     /// addresses of all members may have changed while this client was idle.
     fn after(&self, from: &Address, now: Instant) -> Address {
         let nodes = self.nodes();
-        let start = nodes
-            .iter()
-            .position(|node| *node == from)
-            .map_or(0, |at| at + 1);
+        let position = nodes.iter().position(|node| *node == from);
+        let start = position.map_or(0, |at| at + 1);
         let round = || {
             let others = nodes.iter().copied().cycle().skip(start).take(nodes.len());
             others.filter(|node| *node != from)
         };
-        let fresh = |node: &&Address| *node != from && !self.is_suspect(node, now);
+        let fresh = |node: &&Address| *node != from && self.penalty_of(node, now).is_none();
         round()
             .find(fresh)
             .or_else(|| self.seeds.iter().find(fresh))

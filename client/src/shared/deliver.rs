@@ -8,7 +8,7 @@ use crate::options::Timeout;
 use crate::routing::shard_table::ShardKey;
 use crate::transport::connections::Try;
 use crate::transport::failure::{Cause, Failure};
-use crate::transport::retry::{Next, RetryState};
+use crate::transport::retry::RetryState;
 use crate::transport::rpc::{Rpc, Tried};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -96,25 +96,22 @@ impl Shared {
             }
             let remaining = until.saturating_duration_since(Instant::now());
             let mut next = retries.after(&failure, remaining, self.rng.jitter());
-            if next != Next::Stop && retries.costs(&failure) && !self.shard_table.spend_retry(shard)
-            {
+            if next.is_some() && retries.costs(&failure) && !self.shard_table.spend_retry(shard) {
                 if R::MUST_ARRIVE {
                     factor = factor.saturating_mul(2);
                 } else {
                     lock(&self.counts).retries_withheld += 1;
                     failure.message += "; not sent again, the retry budget is used up";
-                    next = Next::Stop;
+                    next = None;
                 }
             }
-            if let Next::Send(pause) = next {
+            if let Some(pause) = next {
                 sleep(pause).await;
             }
             // A timer can end late. A try without any time would take effect, and yet count as failed.
-            if next == Next::Stop || Instant::now() >= until {
-                return Err(Failure {
-                    may_have_happened,
-                    ..failure
-                });
+            if next.is_none() || Instant::now() >= until {
+                failure.may_have_happened = may_have_happened;
+                return Err(failure);
             }
             lock(&self.counts).retries += 1;
             reason = Some(failure.message);

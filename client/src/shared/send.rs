@@ -7,7 +7,7 @@ use crate::limits::{
 };
 use crate::lock::lock;
 use crate::options::Timeout;
-use crate::routing::leaders::{Address, Hint, RoutesError};
+use crate::routing::leaders::{Address, RoutesError};
 use crate::routing::shard_table::ShardKey;
 use crate::transport::connections::Try;
 use crate::transport::failure::{Cause, Failure, Silence};
@@ -134,8 +134,7 @@ impl Shared {
         let wait = if !R::AT_BRANCH || R::IS_URGENT {
             None
         } else if let Cause::NotLeader(hint) = &failure.cause {
-            let next = hint.as_ref().map(|it| &it.address);
-            self.connections.wait_to_leave(address, next)
+            self.connections.wait_to_leave(address, hint.as_ref())
         } else if let Cause::Silent(_) = failure.cause {
             self.connections.wait_to_leave(address, None)
         } else {
@@ -258,11 +257,10 @@ impl Shared {
     }
 
     /// Records that a node does not lead, and removes its hint unless that is to be followed at once. True if the routes may be stale.
-    fn follow_hint(&self, shard: ShardKey, address: &Address, hint: &mut Option<Hint>) -> bool {
+    fn follow_hint(&self, shard: ShardKey, address: &Address, hint: &mut Option<Address>) -> bool {
         self.answered(address, false);
-        let is_named_again =
-            (hint.as_ref()).is_some_and(|it| self.connections.is_overdue(&it.address));
-        if hint.as_ref().is_some_and(|hint| hint.address == *address) {
+        let is_named_again = (hint.as_ref()).is_some_and(|it| self.connections.is_overdue(it));
+        if hint.as_ref() == Some(address) {
             self.connections.misdirected(address);
         }
         if let Some(shard) = shard

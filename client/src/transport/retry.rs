@@ -7,15 +7,6 @@ use crate::limits::{
 use crate::transport::failure::{Cause, Failure, Silence};
 use std::time::Duration;
 
-/// Whether to retry a request that has failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Next {
-    /// Retry after this pause.
-    Send(Duration),
-    /// Give up: the time or the retries are used up.
-    Stop,
-}
-
 /// Why a request is sent, which decides what overload does to it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Purpose {
@@ -35,7 +26,7 @@ pub(crate) struct RetryState {
     sends: u32,
     pauses: u32,
     hints_in_a_row: u32,
-    late: u32,
+    was_late: bool,
     stale: u32,
     untrusted: u32,
     moved: bool,
@@ -51,10 +42,15 @@ impl RetryState {
         }
     }
 
-    /// What to do after `failure`, with `remaining` time left and a `jitter` below [`JITTER_STEPS`].
+    /// The pause before a retry after `failure`, with `remaining` time left and a `jitter` below [`JITTER_STEPS`].
     ///
-    /// Stops if the pause would use up the remaining time.
-    pub(crate) fn after(&mut self, failure: &Failure, remaining: Duration, jitter: u32) -> Next {
+    /// `None` gives up: a retry will not help, the retries are used up, or the pause would use up the remaining time.
+    pub(crate) fn after(
+        &mut self,
+        failure: &Failure,
+        remaining: Duration,
+        jitter: u32,
+    ) -> Option<Duration> {
         let hints_in_a_row = std::mem::take(&mut self.hints_in_a_row);
         let pause = match failure.cause {
             Cause::NotLeader(Some(_)) if hints_in_a_row < HINTS_IN_A_ROW_MAX => {
@@ -65,49 +61,37 @@ impl RetryState {
                 self.pause(failure.retry_in, jitter)
             }
             Cause::WindowTooShort => Duration::ZERO,
-            Cause::Late => {
-                self.late += 1;
-                if self.late == 1 {
-                    Duration::ZERO
-                } else {
-                    self.pause(None, jitter)
-                }
-            }
+            Cause::Late if !std::mem::replace(&mut self.was_late, true) => Duration::ZERO,
+            Cause::Late => self.pause(None, jitter),
             Cause::Stale => {
                 self.stale += 1;
-                if self.stale > STALE_IN_A_ROW_MAX {
-                    return Next::Stop;
-                }
-                Duration::ZERO
+                (self.stale <= STALE_IN_A_ROW_MAX).then_some(Duration::ZERO)?
             }
             Cause::Overloaded | Cause::Expired => match self.purpose {
-                Purpose::Decision | Purpose::Report => return Next::Stop,
+                Purpose::Decision | Purpose::Report => return None,
                 Purpose::Delivery => {
                     self.pause(failure.retry_in.map(|it| with_jitter(it, jitter)), jitter)
                 }
             },
             Cause::Crowd(_) | Cause::Full | Cause::Shortage => match self.purpose {
-                Purpose::Decision => return Next::Stop,
+                Purpose::Decision => return None,
                 Purpose::Delivery | Purpose::Report => self.pause(failure.retry_in, jitter),
             },
             Cause::Untrusted | Cause::Unconfirmed(_) => {
                 self.untrusted += 1;
-                if self.untrusted >= UNTRUSTED_TRIES_MAX {
-                    return Next::Stop;
-                }
-                Duration::ZERO
+                (self.untrusted < UNTRUSTED_TRIES_MAX).then_some(Duration::ZERO)?
             }
-            Cause::Fault(_) => return Next::Stop,
+            Cause::Fault(_) => return None,
         };
         let sends_max = match self.purpose {
             Purpose::Decision => SENDS_PER_DECISION_MAX,
             Purpose::Delivery | Purpose::Report => SENDS_PER_DELIVERY_MAX,
         };
         if self.sends >= sends_max || pause >= remaining {
-            return Next::Stop;
+            return None;
         }
         self.sends += 1;
-        Next::Send(pause)
+        Some(pause)
     }
 
     /// True if a retry after `failure` is charged to the retry budget: if the failed try may have left work
@@ -161,10 +145,9 @@ pub(crate) fn jittered(low: Duration, high: Duration, jitter: u32) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::routing::leaders::Hint;
     use std::borrow::Cow;
 
-    const NOW: Next = Next::Send(Duration::ZERO);
+    const NOW: Option<Duration> = Some(Duration::ZERO);
     const LONG: Duration = Duration::from_secs(60);
     const NO_HINT: Failure = failure(Cause::NotLeader(None), None);
     const SILENT: Failure = failure(Cause::Silent(Silence::Timeout), None);
@@ -183,20 +166,20 @@ mod tests {
 
     fn hint() -> Failure {
         let address = "b:1".into();
-        Failure::not_leader(Some(Hint { address }))
+        Failure::not_leader(Some(address))
     }
 
     fn no_answer(retry_in: Option<Duration>, silence: Silence) -> Failure {
         failure(Cause::Silent(silence), retry_in)
     }
 
-    fn ms(n: u64) -> Next {
-        Next::Send(Duration::from_millis(n))
+    fn ms(n: u64) -> Option<Duration> {
+        Some(Duration::from_millis(n))
     }
 
     /// Applies failures one after the other and checks what follows each, with zero jitter (the shortest
     /// pauses).
-    fn check(claim: &str, purpose: Purpose, steps: &[(Failure, Next)]) {
+    fn check(claim: &str, purpose: Purpose, steps: &[(Failure, Option<Duration>)]) {
         let mut retries = RetryState::new(purpose);
         for (step, (failure, expected)) in steps.iter().enumerate() {
             assert_eq!(
@@ -249,12 +232,12 @@ mod tests {
         check(
             "stale answers are retried twice",
             Purpose::Decision,
-            &[(STALE, NOW), (STALE, NOW), (STALE, Next::Stop)],
+            &[(STALE, NOW), (STALE, NOW), (STALE, None)],
         );
         check(
             "overload ends a decision",
             Purpose::Decision,
-            &[(FULL, Next::Stop)],
+            &[(FULL, None)],
         );
         check(
             "overload delays a delivery",
@@ -303,8 +286,8 @@ mod tests {
                 let mut retries = RetryState::new(Purpose::Delivery);
                 for _ in 0..10 {
                     match retries.after(&SILENT, remaining, jitter) {
-                        Next::Send(pause) => assert!(pause < remaining && pause < BACKOFF_MAX),
-                        Next::Stop => assert!(remaining <= BACKOFF_MAX),
+                        Some(pause) => assert!(pause < remaining && pause < BACKOFF_MAX),
+                        None => assert!(remaining <= BACKOFF_MAX),
                     }
                 }
             }
@@ -320,7 +303,7 @@ mod tests {
         for (purpose, most) in bounds {
             for failure in [hint(), NO_HINT, SILENT, LATE] {
                 let mut retries = RetryState::new(purpose);
-                let goes_on = |_: &u32| retries.after(&failure, LONG, 512) != Next::Stop;
+                let goes_on = |_: &u32| retries.after(&failure, LONG, 512).is_some();
                 let repeats = (0..2 * most).take_while(goes_on).count();
                 assert_eq!(repeats + 1, most as usize, "{failure:?}");
             }

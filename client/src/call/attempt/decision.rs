@@ -9,10 +9,9 @@ use super::{AttemptDriver, NextTry, PacedBy};
 use crate::call::answer::Origin;
 use crate::limits::BACKOFF_MIN;
 use crate::lock::lock;
-use crate::outage::breaker::Verdict;
 use crate::routing::shard_table::{Outlook, ShardKey, ShardRecord};
 use crate::transport::failure::{Cause, Failure};
-use crate::transport::retry::{Next, Purpose, RetryState};
+use crate::transport::retry::{Purpose, RetryState};
 use crate::{Answer, Error};
 use std::future::poll_fn;
 use std::time::Duration;
@@ -76,7 +75,7 @@ impl AttemptDriver {
         if self.state.is_admitted() {
             self.start_new_attempt();
         }
-        let step = if shard.is_some() && outlook.verdict == Verdict::Ask && !outlook.limits_asks {
+        let step = if shard.is_some() && outlook.out_since.is_none() && !outlook.limits_asks {
             let sent = self.send_ask(&mut decision, &outlook)?;
             match poll_fn(|context| sent.sending.poll_decision(context)).await {
                 Some(timed) => self.handle_answer(&decision, &sent.node, sent.window, timed),
@@ -146,7 +145,7 @@ impl AttemptDriver {
         let (shard, now) = (self.shard(), Instant::now());
         (decision.shard, decision.asked_at) = (shard, now);
         let outlook = self.owner.shared.shard_table.outlook(shard, now);
-        if let Verdict::UseMode { since } = outlook.verdict {
+        if let Some(since) = outlook.out_since {
             return Step::Done(self.decide_by_mode(shard, since));
         }
         let may_ask = decision.has_turn && outlook.pauses.end_for(self.standing(), now).is_none();
@@ -216,13 +215,13 @@ impl AttemptDriver {
         let next = decision.retries.after(&failure, remaining, jitter);
         let is_unserved = decision.silent_since.is_some()
             || matches!(failure.cause, Cause::Crowd(_) | Cause::Full);
-        match next {
-            Next::Send(Duration::ZERO) => decision.has_turn = true,
-            Next::Send(pause) if is_unserved => shared.shard_table.search(shard, now + pause, now),
-            Next::Stop if is_unserved => shared.shard_table.search(shard, now + BACKOFF_MIN, now),
-            Next::Send(_) | Next::Stop => {}
+        if next == Some(Duration::ZERO) {
+            decision.has_turn = true;
+        } else if is_unserved {
+            let next_at = now + next.unwrap_or(BACKOFF_MIN);
+            shared.shard_table.search(shard, next_at, now);
         }
-        let Next::Send(pause) = next else {
+        let Some(pause) = next else {
             return Step::Done(self.give_up(shard, decision));
         };
         if !pause.is_zero() {

@@ -115,7 +115,7 @@ impl AttemptDriver {
         let target = &self.call.target;
         let mut release = release_of(Outcome::NotSent, BTreeMap::new(), None);
         (release.target, release.grant) = (target.as_str().to_owned(), Some(id));
-        self.owner.release_later(target.clone(), release, false);
+        self.owner.release_later(target.clone(), release);
         Error::invalid(
             "upstreams need feature level 5, and the node has chosen none; upgrade all nodes and run \
                       `weir ctl upgrade`, or give the call the label provider instead",

@@ -7,7 +7,6 @@ use crate::background::BackgroundJobKind;
 use crate::call::answer::{Deferral, Origin, Rejection};
 use crate::limits::{BACKOFF_MIN, FULL_PAUSE_MAX, LOCAL_RETRY_MAX, RETRY_IN_MAX, SHORTAGE_WAIT};
 use crate::lock::lock;
-use crate::outage::breaker::Verdict;
 use crate::routing::shard_table::ShardKey;
 use crate::transport::failure::Cause;
 use crate::{Answer, Error};
@@ -82,8 +81,7 @@ impl AttemptDriver {
                 if let Some(since) = decision.silent_since {
                     self.missed(shard, since, now);
                 }
-                let verdict = shared.shard_table.with(shard, |it| it.breaker.verdict(now));
-                if let Verdict::UseMode { since } = verdict {
+                if let Some(since) = shared.shard_table.with(shard, |it| it.breaker.needed(now)) {
                     return self.decide_by_mode(shard, since);
                 }
                 Ok(self.back_off(shard, Origin::NoAnswer, Duration::ZERO))

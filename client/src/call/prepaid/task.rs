@@ -81,7 +81,7 @@ impl KeyTask {
                         .insert(ask.id, self.tasks.spawn(send(key.clone(), ask)));
                 }
                 Action::Cancel(ask) => self.asks.remove(&ask).iter().for_each(AbortHandle::abort),
-                Action::Step(step) => key.owner.release_later(key.target.clone(), step, false),
+                Action::Step(step) => key.owner.release_later(key.target.clone(), step),
                 Action::Start(waiter, permit) => {
                     if let Err(permit) = waiter.send(permit) {
                         key.give_back(permit);

@@ -63,9 +63,7 @@ fn check(claim: &str, steps: &[(Event, &str)]) {
     for (step, (event, expected)) in steps.iter().enumerate() {
         match event {
             NotLeader(from, hint) => {
-                let hint = hint.map(|hint| Hint {
-                    address: address(hint),
-                });
+                let hint = hint.map(|hint| address(hint));
                 let followed = routes.not_leader(SHARD, &address(from), hint.as_ref(), now);
                 let named = hint.is_some_and(|hint| &*hint.address == *expected);
                 assert_eq!(
@@ -267,9 +265,7 @@ fn routes_need_a_seed() {
 fn a_leader_that_is_no_known_member_is_asked_for_the_routes() {
     let mut routes = routes();
     for (from, to, asked) in [("a:1", "b:1", "seed:1"), ("b:1", "new:1", "new:1")] {
-        let hint = Hint {
-            address: address(to),
-        };
+        let hint = address(to);
         assert!(routes.not_leader(SHARD, &address(from), Some(&hint), Instant::now()));
         assert_eq!(routes.node_for(None), address(asked));
     }

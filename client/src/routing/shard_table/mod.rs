@@ -15,7 +15,7 @@ use crate::limits::{
     SHARDS_MAX,
 };
 use crate::lock::lock;
-use crate::outage::breaker::{Breaker, EndedOutage, Verdict};
+use crate::outage::breaker::{Breaker, EndedOutage};
 use crate::rng::ClientRng;
 use crate::routing::latency::{Forecast, Latency};
 use crate::routing::shard_backoff::ShardBackoff;
@@ -89,7 +89,8 @@ pub(crate) struct ShardRecord {
 
 /// See [`ShardTable::outlook`].
 pub(crate) struct Outlook {
-    pub(crate) verdict: Verdict,
+    /// When the outage began, while the mode decides.
+    pub(crate) out_since: Option<Instant>,
     /// True while the shard's window is narrow. The next three otherwise hold no call back.
     pub(crate) limits_asks: bool,
     pub(crate) is_searching: bool,
@@ -234,7 +235,7 @@ impl ShardTable {
             let is_well =
                 key.is_some() && !window.is_searching() && !record.latency.has_timed_out();
             Outlook {
-                verdict: record.breaker.verdict(now),
+                out_since: record.breaker.needed(now),
                 limits_asks: window.is_narrow(),
                 is_searching: window.is_searching(),
                 is_strained: window.is_strained,

@@ -6,7 +6,7 @@
 mod status;
 
 use crate::Error;
-use crate::routing::leaders::Hint;
+use crate::routing::leaders::Address;
 use std::borrow::Cow;
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ pub(crate) struct Failure {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
     /// The node does not lead the shard, or is stopping. It may name the leader.
-    NotLeader(Option<Hint>),
+    NotLeader(Option<Address>),
     /// No answer came for the shard.
     Silent(Silence),
     /// The try had too little time to say anything about the node, or its session did not take it.
@@ -91,7 +91,7 @@ impl Failure {
         }
     }
 
-    pub(crate) fn not_leader(hint: Option<Hint>) -> Failure {
+    pub(crate) fn not_leader(hint: Option<Address>) -> Failure {
         Failure::new(Cause::NotLeader(hint), "no node leads the shard")
     }
 
@@ -142,17 +142,13 @@ impl Failure {
 
     /// The try was given up, because its shard answers over another connection.
     pub(crate) fn overtaken() -> Failure {
-        Failure::sent(
-            Cause::CutShort,
-            "no answer over a connection that is no longer used",
-        )
+        let message = "no answer over a connection that is no longer used";
+        Failure::sent(Cause::CutShort, message)
     }
 
     pub(crate) fn invalid_answer() -> Failure {
-        Failure::sent(
-            Cause::Silent(Silence::Node),
-            "the response contains no answer",
-        )
+        let message = "the response contains no answer";
+        Failure::sent(Cause::Silent(Silence::Node), message)
     }
 
     /// Marks this failure as that of a request that was certainly not sent. A fault stays as its error says.

@@ -7,7 +7,6 @@
 
 use super::{Cause, Failure, Silence};
 use crate::Error;
-use crate::routing::leaders::Hint;
 use crate::transport::shortage;
 use std::error::Error as _;
 use std::io;
@@ -39,52 +38,44 @@ impl Failure {
         if let Some(name) = error.unconfirmed_name() {
             return Failure::new(Cause::Unconfirmed(name.into()), error.message);
         }
-        let silent = |error: WireError, silence| Failure {
+        let (message, retry_in) = (error.message, error.retry_after);
+        let silent = |silence, message: String| Failure {
             cause: Cause::Silent(silence),
-            message: error.message.into(),
+            message: message.into(),
             may_have_happened: error.reason.may_have_happened(),
-            retry_in: error.retry_after,
+            retry_in,
         };
         match error.reason {
             Reason::NotLeader | Reason::Stopping => {
-                let address = error.leader.map(|leader| leader.address.into());
-                Failure::not_leader(address.map(|address| Hint { address }))
+                Failure::not_leader(error.leader.map(|leader| leader.address.into()))
             }
-            Reason::NoQuorum | Reason::OutcomeUnknown => silent(error, Silence::Shard),
-            Reason::WrongCluster => silent(error, Silence::Node),
-            Reason::Overloaded => Failure::overloaded(error.retry_after),
+            Reason::NoQuorum | Reason::OutcomeUnknown => silent(Silence::Shard, message),
+            Reason::WrongCluster => silent(Silence::Node, message),
+            Reason::Overloaded => Failure::overloaded(retry_in),
             Reason::DeadlineExceeded => Failure {
-                retry_in: error.retry_after,
-                ..Failure::new(Cause::Expired, error.message)
+                retry_in,
+                ..Failure::new(Cause::Expired, message)
             },
             Reason::Malformed
             | Reason::PriorityUnknown
             | Reason::DimensionUnknown
             | Reason::RulesTooOld => Failure::fault(match error.violations.as_slice() {
-                [] => Error::invalid(error.message),
+                [] => Error::invalid(message),
                 fields => Error::of_violations(fields),
             }),
             Reason::TargetUnknown => {
-                let target = error
-                    .resource
-                    .map_or_else(String::new, |resource| resource.name);
+                let target = error.resource.map(|it| it.name).unwrap_or_default();
                 Failure::fault(Error::TargetUnknown { target })
             }
             Reason::Unauthenticated | Reason::Forbidden | Reason::NotOwner => {
-                Failure::fault(Error::Denied {
-                    message: error.message,
-                })
+                Failure::fault(Error::Denied { message })
             }
             Reason::VersionConflict | Reason::IdConflict | Reason::ChangeRefused => {
-                Failure::fault(Error::Conflict {
-                    message: error.message,
-                    version: error.version.unwrap_or(0),
-                })
+                let version = error.version.unwrap_or(0);
+                Failure::fault(Error::Conflict { message, version })
             }
-            Reason::Full => Failure::fault(Error::Full {
-                message: error.message,
-            }),
-            Reason::Internal => Failure::fault(Error::internal(error.message)),
+            Reason::Full => Failure::fault(Error::Full { message }),
+            Reason::Internal => Failure::fault(Error::internal(message)),
         }
     }
 
@@ -257,7 +248,7 @@ mod tests {
         };
         let failure = Failure::of(&WireError::not_leader(Some(leader)).to_status());
         let address = "b:1".into();
-        assert_eq!(failure.cause, Cause::NotLeader(Some(Hint { address })));
+        assert_eq!(failure.cause, Cause::NotLeader(Some(address)));
         let pause = Duration::from_millis(70);
         let error = WireError::new(Reason::Overloaded, "x").retry_after(pause);
         let failure = Failure::of(&error.to_status());
