@@ -2,7 +2,6 @@
 
 use crate::limits::{PATIENCE, SEEDS_MAX, TRY_TIMEOUT_MAX, TRY_TIMEOUT_MIN, UNGATED_AFTER_MAX};
 use crate::transport::credentials::Credentials;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::transport::{Channel, Endpoint};
@@ -66,7 +65,7 @@ impl Timeout {
 
 /// Options of a client. Created by [`Options::new`], changed by the methods, validated by
 /// [`crate::Client::new`].
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 pub struct Options {
     pub(crate) seeds: Vec<String>,
     pub(crate) region: Option<String>,
@@ -75,10 +74,12 @@ pub struct Options {
     pub(crate) try_timeout: Timeout,
     pub(crate) answer_within: Timeout,
     pub(crate) local_share_ppm: u32,
-    pub(crate) transport: Transport,
     pub(crate) prepaid: bool,
+    pub(crate) transport: Transport,
+    #[debug(skip)]
     pub(crate) connector: Option<Connector>,
     pub(crate) credentials: Credentials,
+    #[debug(skip)]
     pub(crate) random_seed: Option<u64>,
 }
 
@@ -224,23 +225,6 @@ impl Options {
             return Err(must_be("local_share_ppm", "1 to 1 000 000"));
         }
         Ok(())
-    }
-}
-
-impl fmt::Debug for Options {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Options")
-            .field("seeds", &self.seeds)
-            .field("region", &self.region)
-            .field("mode", &self.mode)
-            .field("ungated_after", &self.ungated_after)
-            .field("try_timeout", &self.try_timeout)
-            .field("answer_within", &self.answer_within)
-            .field("local_share_ppm", &self.local_share_ppm)
-            .field("prepaid", &self.prepaid)
-            .field("transport", &self.transport)
-            .field("credentials", &self.credentials)
-            .finish_non_exhaustive()
     }
 }
 

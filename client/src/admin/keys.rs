@@ -3,7 +3,6 @@
 use crate::{Client, Error, wire};
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
-use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 impl Client {
@@ -220,26 +219,19 @@ impl NewKey {
 }
 
 /// A key that was just made. Its `Debug` leaves out the secret.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, derive_more::Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Key {
     /// What its holder sends as the API key. The cluster has only its hash, so it cannot be shown again.
+    #[debug(skip)]
     pub secret: String,
     /// The id under which it is listed and revoked. No secret.
+    #[debug(skip)]
     pub id: String,
     /// Its rights and its expiry.
     pub info: KeyInfo,
     /// The cluster's sentences about what may not be as expected. They are logged too.
     pub warnings: Vec<String>,
-}
-
-impl fmt::Debug for Key {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Key")
-            .field("info", &self.info)
-            .field("warnings", &self.warnings)
-            .finish_non_exhaustive()
-    }
 }
 
 /// What the cluster knows of a key.

@@ -11,11 +11,12 @@ use weir_proto::v1;
 /// process: [`crate::Guard::detach`], [`crate::Client::settle`].
 ///
 /// That of a routed call also has its [upstream](Grant::upstream), which plays no part in comparisons.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, derive_more::PartialEq, derive_more::Eq)]
 pub struct Grant {
     shard: u32,
     index: u64,
     offset: u32,
+    #[eq(skip)]
     upstream: UpstreamName,
 }
 
@@ -38,14 +39,6 @@ impl Grant {
         (self.shard, self.index, self.offset)
     }
 }
-
-impl PartialEq for Grant {
-    fn eq(&self, other: &Grant) -> bool {
-        self.id() == other.id()
-    }
-}
-
-impl Eq for Grant {}
 
 impl PartialOrd for Grant {
     fn partial_cmp(&self, other: &Grant) -> Option<Ordering> {

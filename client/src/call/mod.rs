@@ -51,10 +51,11 @@ use weir_proto::v1::{AdmitRequest, CancelRequest};
 ///
 /// Its id is its idempotency key and its place in the queue. It is random unless set. Keep the `Call` (or its id)
 /// over all retries of the same work, and create a new one for new work.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::PartialEq)]
 pub struct Call {
     terms: Terms,
     /// True if the call must not start on a prepaid grant.
+    #[partial_eq(skip)]
     is_single: bool,
     pub(crate) deadline: Option<Duration>,
     /// After a failover, the time at which the deadline of the first try ends. It counts in place of `deadline`.
@@ -70,15 +71,6 @@ pub(crate) struct Handling {
     pub(crate) is_unary: bool,
     /// True if only the cluster may decide it.
     pub(crate) is_gated: bool,
-}
-
-impl PartialEq for Call {
-    fn eq(&self, other: &Call) -> bool {
-        self.terms == other.terms
-            && self.deadline == other.deadline
-            && self.deadline_at == other.deadline_at
-            && self.handling == other.handling
-    }
 }
 
 impl Eq for Call {}

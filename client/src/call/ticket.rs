@@ -18,13 +18,15 @@ use tokio::time::Instant;
 /// It names no upstream, since a routed call can move while it waits. Its call may list other upstreams when it returns.
 ///
 /// If a scoped limit that we enforce ourselves deferred the call, the ticket also says [for how long](Ticket::held_for).
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, derive_more::PartialEq, derive_more::Eq)]
 pub struct Ticket {
     pub(crate) attempt: u64,
     /// The highest ask number sent.
     pub(crate) ask: u32,
     /// True if the ticket was read from text, so that another run of the same work may have used it since.
+    #[eq(skip)]
     pub(crate) stored: bool,
+    #[eq(skip)]
     pub(crate) held: Option<HeldUntil>,
 }
 
@@ -56,14 +58,6 @@ impl HeldUntil {
 }
 
 /// The attempt and its ask identify a ticket.
-impl PartialEq for Ticket {
-    fn eq(&self, other: &Ticket) -> bool {
-        (self.attempt, self.ask) == (other.attempt, other.ask)
-    }
-}
-
-impl Eq for Ticket {}
-
 impl Hash for Ticket {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (self.attempt, self.ask).hash(state);

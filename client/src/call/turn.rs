@@ -3,15 +3,17 @@
 use crate::call::attempt::AttemptDriver;
 use crate::client::pause_before;
 use crate::{Answer, Call, Client, Error, Guard};
-use std::fmt;
 use tokio::time::Instant;
 
 /// One decision of a call, and the wait until the next: see [`crate::Client::turn`].
+#[derive(derive_more::Debug)]
 pub struct Turn {
+    #[debug(skip)]
     attempt: AttemptDriver,
     /// When to ask again if no wake comes earlier.
     resume_at: Instant,
     /// Set until the first decision, if that may be a start on a prepaid grant.
+    #[debug(skip)]
     prepaid: Option<(Client, Call)>,
 }
 
@@ -70,13 +72,5 @@ impl Turn {
         if !pause.is_zero() {
             self.attempt.sleep(pause).await;
         }
-    }
-}
-
-impl fmt::Debug for Turn {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Turn")
-            .field("resume_at", &self.resume_at)
-            .finish_non_exhaustive()
     }
 }

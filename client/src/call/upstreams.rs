@@ -130,7 +130,8 @@ fn add(list: &mut Vec<String>, names: impl IntoIterator<Item = impl AsRef<str>>)
 
 /// The upstream in the name of a call; empty if the call is not routed. It is held inline, because a [`Grant`](crate::Grant) is
 /// `Copy`.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, derive_more::Debug)]
+#[debug("{:?}", self.get())]
 pub(crate) struct UpstreamName {
     bytes: [u8; NAME_BYTES_MAX],
     len: usize,
@@ -178,12 +179,6 @@ impl fmt::Display for UpstreamName {
         };
         f.write_str(MARK)?;
         name.bytes().try_for_each(|byte| write!(f, "{byte:02x}"))
-    }
-}
-
-impl fmt::Debug for UpstreamName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.get(), f)
     }
 }
 

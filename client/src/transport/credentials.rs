@@ -4,7 +4,6 @@ use crate::limits::TOKEN_BYTES_MAX;
 use crate::lock::lock;
 use crate::options::{endpoint_of, must_be};
 use crate::{Connector, Error, Options, OptionsError};
-use std::fmt;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Mutex;
@@ -28,14 +27,9 @@ pub(crate) struct Credentials {
     token: Option<Token>,
 }
 
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("<hidden>")]
 struct Token(String);
-
-impl fmt::Debug for Token {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("<hidden>")
-    }
-}
 
 impl Options {
     /// Turns TLS on: nodes must have a certificate from an authority in this file (PEM or DER). Default: plain text.
