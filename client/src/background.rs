@@ -143,8 +143,8 @@ async fn keep_time(shared: Arc<Shared>) {
 }
 
 fn follow_certificates(shared: &Arc<Shared>, tasks: &mut JoinSet<()>) {
-    if let Some(tls) = shared.connections.dialer.tls() {
-        let (tls, shared) = (tls.clone(), shared.clone());
+    if let Some(tls) = shared.connections.dialer.tls.clone() {
+        let shared = shared.clone();
         tasks.spawn(tls.follow(move || shared.connections.reconnect_all()));
     }
 }
@@ -332,7 +332,7 @@ async fn run_job(shared: Arc<Shared>, shard: ShardKey, mut job: BackgroundJob) -
 }
 
 /// Repeats an unanswered ask as a dry run. Follows hints, because it probes the shard, not a node.
-async fn send_probe(shared: Arc<Shared>, Probe { shard, ask }: Probe) {
+async fn send_probe(shared: Arc<Shared>, (shard, ask): Probe) {
     let timeout = shared.try_timeout(shard);
     let of = |failure: &Failure| {
         if failure.cause == Cause::Full {

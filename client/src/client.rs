@@ -7,11 +7,9 @@ use crate::call::prepaid::Prepaid;
 use crate::call::turn::Turn;
 use crate::limits::{DRAIN_MAX, JOBS_QUEUED_MAX};
 use crate::lock::lock;
-use crate::rng::ClientRng;
-use crate::routing::leaders::Routes;
 use crate::shared::Shared;
 use crate::stats::{OverloadStats, PrepaidStats, Stats};
-use crate::transport::credentials::{Channel, Dialer};
+use crate::transport::credentials::Channel;
 use crate::{Answer, Call, Deferral, Error, Guard, Mode, Options, OptionsError, Ticket};
 use std::fmt;
 use std::sync::Arc;
@@ -64,19 +62,10 @@ impl Client {
     /// Must be called inside a tokio runtime with I/O and timers enabled, which runs the connections and the
     /// background task. It has to last as long as the client; callers may be in other runtimes.
     pub fn new(options: Options) -> Result<Client, OptionsError> {
-        options.check()?;
-        let dialer = Dialer::new(&options)?;
-        let runtime = tokio::runtime::Handle::try_current().map_err(|_| OptionsError::NoRuntime)?;
-        let rng = ClientRng::new(options.random_seed);
-        let mut seeds = options.seeds.clone();
-        // Start at a random seed, so that clients spread over the nodes.
-        let first = usize::try_from(rng.next_id()).unwrap_or(0) % seeds.len().max(1);
-        seeds.rotate_left(first);
-        let routes = Routes::new(&seeds).ok_or(OptionsError::Seeds { count: 0 })?;
         let prepaid = options.prepaid.then(|| Arc::new(Prepaid::new()));
-        let shared = Arc::new(Shared::new(runtime.clone(), options, dialer, routes, rng));
+        let shared = Arc::new(Shared::new(options)?);
         let (jobs, queue) = mpsc::channel(JOBS_QUEUED_MAX);
-        let background = runtime.spawn(background::run(shared.clone(), queue));
+        let background = shared.runtime.spawn(background::run(shared.clone(), queue));
         let owner = Arc::new(Owner {
             shared,
             jobs,

@@ -268,37 +268,24 @@ impl Rejection {
         }
     }
 
-    /// A rejection in an outage, when the cluster's last answers had no place for such a call.
-    pub(crate) fn known_full(hold: &Hold, earliest_in: Duration) -> Rejection {
-        let rejected = v1::Rejected {
-            cause: v1::QueueFullCause::QueueMax.into(),
-            message: format!(
-                "the cluster does not answer, but a limit was spent for another {:.1} s, with no place to wait",
-                earliest_in.as_secs_f64()
-            ),
-            ..hold.rejected(earliest_in)
+    /// A rejection in an outage, by what the cluster last said: a cap is 0, there is no place to wait, or the call cannot start
+    /// before its deadline.
+    pub(crate) fn of_hold(hold: &Hold, wait: Duration) -> Rejection {
+        let mut rejected = hold.rejected(if hold.is_closed { Duration::ZERO } else { wait });
+        let (reason, why) = if hold.is_closed {
+            let why = format!("the cap of {:?} was 0", hold.limit);
+            (RejectReason::NeverFits, why)
+        } else if hold.rejects {
+            rejected.set_cause(v1::QueueFullCause::QueueMax);
+            let wait = wait.as_secs_f64();
+            let why = format!("a limit was spent for another {wait:.1} s, with no place to wait");
+            (RejectReason::QueueFull, why)
+        } else {
+            let why = "a limit was spent until after the deadline".to_owned();
+            (RejectReason::Deadline, why)
         };
-        Rejection::decided(RejectReason::QueueFull, rejected)
-    }
-
-    /// A rejection in an outage, when the cluster's last answers said that a limit's cap is 0.
-    pub(crate) fn known_closed(hold: &Hold) -> Rejection {
-        let limit = &hold.limit;
-        let rejected = v1::Rejected {
-            message: format!("the cluster does not answer, but the cap of {limit:?} was 0"),
-            ..hold.rejected(Duration::ZERO)
-        };
-        Rejection::decided(RejectReason::NeverFits, rejected)
-    }
-
-    /// A rejection in an outage, when by the cluster's last answers the call cannot start before its deadline.
-    pub(crate) fn known_late(hold: &Hold, earliest_in: Duration) -> Rejection {
-        let rejected = v1::Rejected {
-            message: "the cluster does not answer, but a limit was spent until after the deadline"
-                .to_owned(),
-            ..hold.rejected(earliest_in)
-        };
-        Rejection::decided(RejectReason::Deadline, rejected)
+        rejected.message = format!("the cluster does not answer, but {why}");
+        Rejection::decided(reason, rejected)
     }
 
     /// A newer attempt has taken over: every answer was stale.

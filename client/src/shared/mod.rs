@@ -17,7 +17,6 @@ mod send;
 
 pub(crate) use self::deliver::{Destination, follow_hints};
 use self::refusal::Refusals;
-use crate::Options;
 use crate::call::guard::heartbeat::Heartbeats;
 use crate::call::guard::ignored::IgnoredNames;
 use crate::call::wake_registry::WakeRegistry;
@@ -36,6 +35,7 @@ use crate::routing::shard_table::{ShardKey, ShardTable};
 use crate::stats::{OverloadStats, Stats};
 use crate::transport::connections::Connections;
 use crate::transport::credentials::Dialer;
+use crate::{Options, OptionsError};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -97,14 +97,16 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(
-        runtime: Handle,
-        options: Options,
-        dialer: Dialer,
-        routes: Routes,
-        rng: ClientRng,
-    ) -> Shared {
-        let rng = Arc::new(rng);
+    pub(crate) fn new(options: Options) -> Result<Shared, OptionsError> {
+        options.check()?;
+        let dialer = Dialer::new(&options)?;
+        let runtime = Handle::try_current().map_err(|_| OptionsError::NoRuntime)?;
+        let rng = Arc::new(ClientRng::new(options.random_seed));
+        let mut seeds = options.seeds.clone();
+        // Start at a random seed, so that clients spread over the nodes.
+        let first = usize::try_from(rng.next_id()).unwrap_or(0) % seeds.len().max(1);
+        seeds.rotate_left(first);
+        let routes = Routes::new(&seeds).ok_or(OptionsError::Seeds { count: 0 })?;
         let wakes = Arc::new(WakeRegistry::default());
         let connections = Connections::new(
             runtime.clone(),
@@ -113,7 +115,7 @@ impl Shared {
             rng.clone(),
             wakes.clone(),
         );
-        Shared {
+        Ok(Shared {
             runtime,
             measurements: Mutex::default(),
             counts: Mutex::default(),
@@ -145,7 +147,7 @@ impl Shared {
             crowd_wait_ends_at: Mutex::new(None),
             fetching_routes: tokio::sync::Mutex::new(()),
             options,
-        }
+        })
     }
 
     /// The shard of a target; `None` while the cluster is unknown.

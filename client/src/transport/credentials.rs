@@ -115,30 +115,24 @@ fn region_header(region: &str) -> Result<HeaderValue, OptionsError> {
 
 /// Makes a client's channels.
 pub(crate) struct Dialer {
-    path: Path,
+    /// At most one of these two is set. Without either, channels are plain TCP.
+    pub(crate) tls: Option<Tls>,
+    connector: Option<Connector>,
     authorization: Mutex<Option<HeaderValue>>,
     region: Option<HeaderValue>,
-}
-
-enum Path {
-    Plain,
-    Tls(Tls),
-    Custom(Connector),
 }
 
 impl Dialer {
     /// Checks the credentials, and reads their files.
     pub(crate) fn new(options: &Options) -> Result<Dialer, OptionsError> {
         let token = options.credentials.token.as_ref();
+        let (tls, connector) = (options.credentials.load()?, options.connector.clone());
+        if tls.is_some() && connector.is_some() {
+            return Err(must_be("ca", "left out with a custom connector"));
+        }
         let dialer = Dialer {
-            path: match (options.credentials.load()?, options.connector.clone()) {
-                (None, None) => Path::Plain,
-                (Some(tls), None) => Path::Tls(tls),
-                (None, Some(connector)) => Path::Custom(connector),
-                (Some(_), Some(_)) => {
-                    return Err(must_be("ca", "left out with a custom connector"));
-                }
-            },
+            tls,
+            connector,
             authorization: Mutex::new(token.map(Token::header).transpose()?),
             region: options.region.as_deref().map(region_header).transpose()?,
         };
@@ -156,20 +150,13 @@ impl Dialer {
         Ok(earlier != header)
     }
 
-    pub(crate) fn tls(&self) -> Option<&Tls> {
-        match &self.path {
-            Path::Tls(tls) => Some(tls),
-            Path::Plain | Path::Custom(_) => None,
-        }
-    }
-
     /// A channel that connects on first use.
     pub(crate) fn channel(&self, endpoint: Endpoint) -> Result<Channel, Error> {
         self.protect_token(&endpoint)?;
-        Ok(self.authorized(match &self.path {
-            Path::Plain => endpoint.connect_lazy(),
-            Path::Tls(tls) => tls.channel(endpoint, None),
-            Path::Custom(connector) => connector(endpoint),
+        Ok(self.authorized(match (&self.tls, &self.connector) {
+            (None, None) => endpoint.connect_lazy(),
+            (Some(tls), _) => tls.channel(endpoint, None),
+            (None, Some(connector)) => connector(endpoint),
         }))
     }
 
@@ -177,10 +164,10 @@ impl Dialer {
     pub(crate) async fn connect(&self, endpoint: Endpoint) -> Result<Channel, Error> {
         self.protect_token(&endpoint)?;
         let uri = endpoint.uri().clone();
-        let connected = match &self.path {
-            Path::Plain => endpoint.connect().await,
-            Path::Tls(tls) => tls.connect(endpoint).await,
-            Path::Custom(connector) => Ok(connector(endpoint)),
+        let connected = match (&self.tls, &self.connector) {
+            (None, None) => endpoint.connect().await,
+            (Some(tls), _) => tls.connect(endpoint).await,
+            (None, Some(connector)) => Ok(connector(endpoint)),
         };
         let channel = connected.map_err(|error| match Untrusted::behind(&error) {
             Some(why) => Error::Denied {
@@ -196,7 +183,7 @@ impl Dialer {
         let host = endpoint.uri().host().unwrap_or_default();
         let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
         let is_loopback = ip.map_or(host == "localhost", |ip| ip.is_loopback());
-        if is_loopback || lock(&self.authorization).is_none() || self.tls().is_some() {
+        if is_loopback || lock(&self.authorization).is_none() || self.tls.is_some() {
             return Ok(());
         }
         let message = format!("the token is not sent to {host} in plain text; set `ca`");

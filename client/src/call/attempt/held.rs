@@ -92,14 +92,8 @@ impl AttemptDriver {
         let shared = &self.owner.shared;
         let ticket_until = self.ticket.held.map(|it| it.instant);
         let wait = hold.until.saturating_duration_since(now);
-        if hold.is_closed {
-            return Answer::Rejected(Rejection::known_closed(hold));
-        }
-        if hold.rejects {
-            return Answer::Rejected(Rejection::known_full(hold, wait));
-        }
-        if self.deadline_at.is_some_and(|at| at < hold.until) {
-            return Answer::Rejected(Rejection::known_late(hold, wait));
+        if hold.is_closed || hold.rejects || self.deadline_at.is_some_and(|at| at < hold.until) {
+            return Answer::Rejected(Rejection::of_hold(hold, wait));
         }
         if hold.travels && ticket_until != Some(hold.until) {
             self.ticket.held = Some(HeldUntil::after(wait));

@@ -13,12 +13,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use weir_proto::v1::AdmitRequest;
 
-/// A probe to send.
-pub(crate) struct Probe {
-    pub(crate) shard: ShardKey,
-    /// The ask with which to probe; with `None`, the probe fetches the routes instead.
-    pub(crate) ask: Option<AdmitRequest>,
-}
+/// A shard, and the ask with which to probe it. With `None`, the probe fetches the routes instead.
+pub(crate) type Probe = (ShardKey, Option<AdmitRequest>);
 
 /// The result of a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -140,10 +136,7 @@ impl ShardTable {
                 let slowdown = if is_idle { PROBE_IDLE_SLOWDOWN } else { 1 };
                 record.probing = true;
                 record.probe_at = now + self.rng.between(PROBE_MIN, PROBE_MAX) * slowdown;
-                due.push(Probe {
-                    shard: record.key,
-                    ask: record.probe.clone().filter(|_| record.key.is_some()),
-                });
+                due.push((record.key, record.key.and(record.probe.clone())));
             }
         }
         due
