@@ -13,20 +13,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 from . import _boto, _native, _process
-from ._answers import Deferral, EstimateCause, Receipt, Settlement, Stats
+from ._answers import Deferral, Receipt, Settlement, Stats
 from ._call import Call
 from ._common import SENDS_MAX
 from ._limits import SHORTAGE_PAUSE_S, SHORTAGE_WAIT_S
 from ._money import price_of
-from ._outcome import (
-    THROTTLED_STATUSES,
-    Outcome,
-    error_answer_of,
-    error_body_of,
-    is_unanswered,
-    outcome_of,
-    outcome_of_status,
-)
+from ._names import expect
+from ._outcome import Outcome, error_answer_of, error_body_of, is_unanswered, outcome_of, outcome_of_status
 from ._quota import Remaining
 from ._reading import is_read, split
 from ._response import Verdict, bytes_of_body, response_of, status_of, tier_of
@@ -34,7 +27,7 @@ from ._trace import AskSpan, current_span
 from ._upstream import blames_upstream, has_other
 from ._use import Use, sendable, use_of, warn
 from ._wait import Way
-from .errors import Unavailable, WeirError, WrongType
+from .errors import Unavailable, WeirError
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -51,7 +44,6 @@ _log = logging.getLogger("weir_client")
 
 OK = Outcome("ok")
 FAILED = Outcome("failed")
-THROTTLED = Outcome("throttled")
 
 entered_grant: ContextVar[BaseGrant | None] = ContextVar("weir_entered_grant", default=None)
 """The grant of the innermost block. Engines run a gated function in the block of its grant."""
@@ -82,11 +74,6 @@ def _served(
     if kind == "failed":
         response.fail()
     return (response, reading is None or reading.is_whole), actual
-
-
-def receipt_of(told: tuple[int | None, EstimateCause | None, list[str]]) -> Receipt:
-    pico_usd, estimated, ignored = told
-    return Receipt(price_of(pico_usd), estimated, tuple(ignored))
 
 
 class BaseClient:
@@ -148,8 +135,7 @@ class BaseClient:
         _native.check_options(seeds, self._options)
         # A worker may change its directory before its first call.
         self._options |= {name: Path(file).absolute() for name, file in files.items() if file is not None}
-        if not callable(classify):
-            raise WrongType(f"classify must be a function, not {type(classify).__name__}", field="classify")
+        expect("classify", classify, Callable, "a function")
         if local_share is not None and mode != "local":
             _log.warning('local_share has no effect in the mode %r; add mode="local"', mode)
         self._seeds = list(seeds)
@@ -202,8 +188,7 @@ class BaseClient:
         self, way: Way, target: str, grant: str, outcome: Outcome, actual: Use | None, service_tier: str | None
     ) -> Settlement:
         rust = self._rust
-        if not isinstance(target, str):
-            raise WrongType(f"target must be a str, not {type(target).__name__}", field="target")
+        expect("target", target, str, "a str")
         if is_read(actual) and not rust.bills_calls():
             # The form of the release depends on a feature level that may not be known yet.
             try:
@@ -489,7 +474,7 @@ class BaseGrant:
         if status >= 400 and body is not None and self.upstream is not None:
             self._error = str(bytes(body) if isinstance(body, memoryview) else body)
         used = None if actual is None else use_of(self._client._rust, self._target, actual, self.charged)
-        key = self._stream_to_follow(body) if isinstance(body, dict) and not partial else None
+        key = _boto.stream_to_follow(self._target, body) if _boto.is_answer(body) and not partial else None
         response = response_of(self._target, status, headers, headers_after)
         response.feed(bytes_of_body(self._target, body if key is None else None))
         response.describe(tier_of(self._target, service_tier), bool(background))
@@ -500,42 +485,22 @@ class BaseGrant:
         begin, end = lambda: setattr(self, "_is_reading", True), lambda it: self._report(status, response, it, used)
         body[key] = _boto.Events(body[key], response, begin, end)
 
-    def _stream_to_follow(self, answer: dict[str, Any]) -> str | None:
-        """The key of the stream in an answer of boto3, if only its events tell the usage."""
-        if not _boto.is_answer(answer) or (key := _boto.stream_in(answer)) is None:
-            return None
-        if "x-amzn-bedrock-output-token-count" in str(answer["ResponseMetadata"]):
-            return None
-        if not _boto.is_unread(answer[key]):
-            warn(self._target, "a stream was read before its answer was reported, so its estimate stays; report first")
-            return None
-        return key
-
-    def _receipt(self) -> _native.Operation[tuple[int | None, EstimateCause | None, list[str]]]:
+    async def _receipt(self, way: Way) -> Receipt:
         if self._end_stream is not None:
             self._end_stream(self)
-        return self._guard.receipt()
+        pico_usd, estimated, ignored = await way.result(self._guard.receipt())
+        return Receipt(price_of(pico_usd), estimated, tuple(ignored))
 
-    def _verdict_of_stream(self) -> Verdict | None:
-        """The verdict while a reported stream is still being read."""
-        return Verdict("ok", 0.0) if self._end_stream is not None and not self._guard.released else None
+    async def _verdict(self, way: Way) -> Verdict:
+        is_streaming = self._end_stream is not None and not self._guard.released
+        return Verdict("ok", 0.0) if is_streaming else Verdict(*await way.result(self._guard.verdict()))
 
     def _report(self, status: int, response: _native.Response, ended: bool, used: dict[str, int] | None = None) -> None:
         if not self._guard.released:
             self._guard.release_response(response, ended, used)
             self._status = status
-            self.outcome = OK if 0 < status < 400 else THROTTLED if status in THROTTLED_STATUSES else FAILED
+            self.outcome = OK if 0 < status < 400 else outcome_of_status(status, None)
             self._ended()
-
-    def _report_broken(self, status: int, response: _native.Response) -> None:
-        """Reports a body that its upstream has broken off. It is billed for what has arrived."""
-        if self.upstream is None or status >= 400 or self._guard.released:
-            self._report(status, response, False)
-            return
-        # Without this, the circuit breaker would take it for a success that its reader has closed.
-        response.fail()
-        self._report(status, response, False)
-        self.outcome = FAILED
 
     def detach(self) -> str | None:
         """Gives up the grant for its name, which any process can pass to `Client.resume` or `Client.release`.

@@ -5,24 +5,26 @@ import io
 import json
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Any
+from typing import Any, TypeGuard
 
 from . import _native
+from ._use import warn
 
 
-def is_answer(body: object) -> bool:
+def is_answer(body: object) -> TypeGuard[dict[str, Any]]:
     return isinstance(body, dict) and "ResponseMetadata" in body
 
 
-def stream_in(answer: dict[str, Any]) -> str | None:
-    """The key under which an answer has a stream of events."""
-    return next((key for key, it in answer.items() if type(it).__name__.endswith("EventStream")), None)
-
-
-def is_unread(stream: object) -> bool:
-    """True unless a stream of events is known to have lost some."""
-    events = getattr(stream, "_event_generator", None)
-    return not inspect.isgenerator(events) or inspect.getgeneratorstate(events) == inspect.GEN_CREATED
+def stream_to_follow(target: str, answer: dict[str, Any]) -> str | None:
+    """The key under which an answer has a stream of events, if only those tell the usage and none has been read."""
+    key = next((key for key, it in answer.items() if type(it).__name__.endswith("EventStream")), None)
+    if key is None or "x-amzn-bedrock-output-token-count" in str(answer["ResponseMetadata"]):
+        return None
+    events = getattr(answer[key], "_event_generator", None)
+    if inspect.isgenerator(events) and inspect.getgeneratorstate(events) != inspect.GEN_CREATED:
+        warn(target, "a stream was read before its answer was reported, so its estimate stays; report first")
+        return None
+    return key
 
 
 def unread_json(answer: dict[str, Any]) -> bytes | None:

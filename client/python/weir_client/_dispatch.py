@@ -72,11 +72,6 @@ class Dispatcher:
         if cancel is not None:
             cancel()
 
-    def _abandon(self) -> None:
-        self._stop_polling()
-        if self._unwatch is not None:
-            self._unwatch()
-
 
 _dispatchers: weakref.WeakValueDictionary[int, Dispatcher] = weakref.WeakValueDictionary()
 _watching: weakref.WeakSet[Dispatcher] = weakref.WeakSet()
@@ -93,7 +88,9 @@ def dispatcher_of(owner: object, loop: Callable[[], Loop]) -> Dispatcher:
 def _forget_parent() -> None:
     # A hub goes on in the child, and would take the parent's wakeups from the socket that they share.
     for dispatcher in list(_dispatchers.values()):
-        dispatcher._abandon()
+        dispatcher._stop_polling()
+        if dispatcher._unwatch is not None:
+            dispatcher._unwatch()
     _dispatchers.clear()
     _watching.clear()
 

@@ -1,15 +1,16 @@
-"""What the adapters of Celery, Airflow, Restate and DBOS share: ask, and run the function if it is admitted."""
+"""What the adapters of engines share: ask, run the function if it is admitted, and settle by its result."""
 
 import hashlib
 import inspect
 import logging
-from collections.abc import Callable
+import traceback
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
 from . import Call, Client, Deferral, WrongType, sync
 from ._base import BaseGrant
-from ._measure import Measure, settle_with
+from ._names import expect
 from ._outcome import grant_misuse_in, has_status
 from ._place import Place, held_ticket
 from ._upstream import avoiding_failed, moves_on, running
@@ -18,9 +19,14 @@ from ._wait import TASKS, THREADS, Way, finish
 _log = logging.getLogger("weir_client")
 # The attribute that marks a provider's error as final. The error keeps its class, by which callers catch it.
 _TOO_LARGE = "_weir_too_large"
+# Mistakes that are logged. Each is a line of a program, so only generated code can have more.
+_LOGGED_MAX = 1000
+_logged: set[object] = set()
 
 Describe = Call | Callable[..., Call]
 """A call, or a function that makes one from the gated function's arguments. Its id is replaced by the engine's."""
+Measure = Callable[[Any], Mapping[str, Any] | None]
+"""Reads the units that a call used from its result."""
 
 
 def id_of(key: object) -> str:
@@ -33,9 +39,18 @@ def fits_nowhere(error: BaseException) -> bool:
     return any(hasattr(it, _TOO_LARGE) for it in (error, error.__cause__))
 
 
-def _is_refused(grant: BaseGrant, error: Exception) -> bool:
-    """False if the function has dealt with the provider's error itself, as by sending a retry."""
-    return grant._status >= 400 and has_status(error, grant._status)
+def settle_with(grant: BaseGrant, measure: Measure, result: object, log: logging.Logger) -> None:
+    """Logs each mistake once instead of raising: the call was paid for, and its engine would make it again."""
+    try:
+        used = measure(result)
+        grant.settle(**({} if used is None else used))
+    except Exception as error:
+        name = getattr(measure, "__qualname__", type(measure).__name__)
+        lines = tuple((frame.f_code, line) for frame, line in traceback.walk_tb(error.__traceback__))
+        mistake = (getattr(measure, "__code__", name), type(error), lines)
+        if mistake not in _logged and len(_logged) < _LOGGED_MAX:
+            _logged.add(mistake)
+            log.exception("%s could not read the use of a call, so its estimate stays. This is logged once", name)
 
 
 @dataclass(frozen=True)
@@ -87,8 +102,7 @@ class Gated:
         task = id_of(key if self.task_of is None else self.task_of(key))
         while True:
             call = self.call(*args, **kwargs) if callable(self.call) else self.call
-            if not isinstance(call, Call):
-                raise WrongType(f"call must be a Call or return one, not {type(call).__name__}", field="call")
+            expect("call", call, Call, "a Call or return one")
             call = avoiding_failed(replace(call, id=id_of(key)), task)
             answer = await way.returned(self.client.try_admit(call, ticket, wait=self.wait))
             if isinstance(answer, Deferral):
@@ -102,7 +116,9 @@ class Gated:
             except Exception as error:
                 if (misuse := grant_misuse_in(error)) is not None:
                     raise misuse from error
-                if not _is_refused(answer, error) or (await way.returned(answer.verdict())).kind != "too_large":
+                # The function may have dealt with the provider's error itself, as by sending a retry.
+                is_refused = answer._status >= 400 and has_status(error, answer._status)
+                if not is_refused or (await way.returned(answer.verdict())).kind != "too_large":
                     raise
                 if not moves_on(call, answer.upstream, task):
                     vars(error)[_TOO_LARGE] = True

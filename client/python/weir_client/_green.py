@@ -5,8 +5,6 @@ So it does not matter whether or when the standard library was monkey-patched.
 
 import sys
 from abc import ABC, abstractmethod
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
 from functools import partial
 from typing import Any
 
@@ -29,9 +27,9 @@ class Hub(Loop, ABC):
     @abstractmethod
     def _soon(self, callback: Callback) -> None: ...
 
-    @contextmanager
-    def _kept_running(self, resume: Callback) -> Iterator[None]:
-        yield
+    def _keep_running(self, resume: Callback) -> Callback | None:
+        """Keeps the hub from finishing. Returns what ends that, or `None` for a hub that never finishes."""
+        return None
 
     def wait(self, dispatcher: Dispatcher, token: int, *, daemon: bool) -> None:
         """Runs other greenlets until the token appears. Nobody who waits for the hub to finish waits for a daemon."""
@@ -45,15 +43,15 @@ class Hub(Loop, ABC):
 
         # Not from the dispatcher itself: an exception that ends one greenlet would keep it from resuming the others.
         dispatcher.add(token, partial(self._soon, resume))
+        # A hub that finishes raises an error in the thread's main greenlet.
+        let_finish = self._keep_running(resume) if not daemon or waiter.parent is None else None
         try:
-            with ExitStack() as stack:
-                # A hub that finishes raises an error in the thread's main greenlet.
-                if not daemon or waiter.parent is None:
-                    stack.enter_context(self._kept_running(resume))
-                self.hub.switch()
+            self.hub.switch()
         finally:
             is_waiting = False
             dispatcher.remove(token)
+            if let_finish is not None:
+                let_finish()
 
 
 class _Gevent(Hub):
@@ -69,13 +67,8 @@ class _Gevent(Hub):
     def _soon(self, callback: Callback) -> None:
         self.hub.loop.run_callback(callback)
 
-    @contextmanager
-    def _kept_running(self, resume: Callback) -> Iterator[None]:
-        stop = _started(self.hub.loop.timer(_KEEP_RUNNING_S), resume)
-        try:
-            yield
-        finally:
-            stop()
+    def _keep_running(self, resume: Callback) -> Callback:
+        return _started(self.hub.loop.timer(_KEEP_RUNNING_S), resume)
 
 
 def _started(watcher: Any, callback: Callback) -> Callback:

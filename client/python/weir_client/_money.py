@@ -59,13 +59,17 @@ def price_of(pico_usd: int | None) -> Decimal | None:
     return None if pico_usd is None else usd(pico_usd, 12)
 
 
-def micro_usd(dollars: Decimal | str, field: str, what: str, *, signed: bool = False) -> int:
-    """Units of `Decimal("49.99")` or `"$49.99"`. Raises `Invalid` about `what` in the argument `field`.
+def units_of(amount: object, field: str, what: str, *, signed: bool = False) -> object:
+    """Units of `Decimal("49.99")` or `"$49.99"`, and anything else but a float as it is, for the Rust client to check.
 
-    Only a `signed` amount may be negative, as `"-$20"` is.
+    Only a `signed` amount may be negative, as `"-$20"` is. Raises `Invalid` about `what` in the argument `field`.
     """
-    if isinstance(dollars, str):
-        dollars = _parsed(dollars, field, what, signed)
+    if isinstance(amount, float):
+        message = f'{what} must be units as an int, or dollars as a Decimal or "$49.99", not float'
+        raise WrongType(message, field=field)
+    dollars = _parsed(amount, field, what, signed) if isinstance(amount, str) else amount
+    if not isinstance(dollars, Decimal):
+        return amount
     if not dollars.is_finite() or dollars.copy_abs() > _MOST or (dollars < 0 and not signed):
         least = f"-${_MOST}" if signed else "$0"
         raise Invalid(f"{what} must be {least} to ${_MOST}, not {dollars}", field=field)
@@ -84,14 +88,6 @@ def _parsed(text: str, field: str, what: str, signed: bool) -> Decimal:
     if _LIKE_THOUSANDS.fullmatch(number):
         _log.warning("%s: %r has a decimal point; if it separates thousands, leave it out", what, text)
     return Decimal(("-" if sign else "") + number.replace(",", ""))
-
-
-def units_of(amount: object, field: str, what: str, *, signed: bool = False) -> object:
-    """Dollars in units, and anything else as it is, for the Rust client to check. A float is neither, and raises."""
-    if isinstance(amount, float):
-        message = f'{what} must be units as an int, or dollars as a Decimal or "$49.99", not float'
-        raise WrongType(message, field=field)
-    return micro_usd(amount, field, what, signed=signed) if isinstance(amount, Decimal | str) else amount
 
 
 def converted(amounts: object, field: str, what: str, *, signed: bool = False) -> tuple[object, list[str]]:

@@ -1,8 +1,8 @@
-"""Names that programs usually hold as something other than text."""
+"""Checks of arguments, and names that programs usually hold as something other than text."""
 
 import operator
 from collections.abc import Iterable
-from typing import SupportsIndex
+from typing import Any, SupportsIndex
 from uuid import UUID
 
 from ._common import NAME_BYTES_MAX
@@ -41,8 +41,7 @@ def names_of(value: object, field: str) -> tuple[str, ...]:
         raise WrongType(f"{field} must be a list of str, not {type(value).__name__}", field=field)
     names = tuple(value)
     for at, name in enumerate(names):
-        if not isinstance(name, str):
-            raise WrongType(f"{field}[{at}] must be a str, not {type(name).__name__}", field=field)
+        expect(field, name, str, "a str", what=f"{field}[{at}]")
     return tuple(sorted(names)) if isinstance(value, set | frozenset) else names
 
 
@@ -59,3 +58,9 @@ def integer_of(value: object) -> int | None:
 def is_bool(value: object) -> bool:
     """True for Python's bool and for numpy's, both of which pass for numbers."""
     return type(value).__name__ in ("bool", "bool_")
+
+
+def expect(field: str, value: object, kind: Any, expected: str = "", *, what: str = "") -> None:
+    """Raises `WrongType` unless the value is of this kind. `what` is the part of the argument `field` that it is."""
+    if not isinstance(value, kind):
+        raise WrongType(f"{what or field} must be {expected or kind.__name__}, not {type(value).__name__}", field=field)

@@ -3,22 +3,24 @@
 import errno
 import json
 import math
+import re
 import socket
 import time
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from email.utils import mktime_tz, parsedate_tz
+from fnmatch import fnmatchcase
+from operator import attrgetter
 from typing import Any, Literal
 from urllib.error import URLError
+from urllib.parse import urlsplit
 
-from ._endpoint import is_about_provider
+from ._common import HOSTS
 from ._limits import RETRY_AFTER_MAX_S
 from ._refusal import kept_in, read_from
 from .errors import Invalid, WeirError
 
-# 529 is how some providers say that they are overloaded.
-THROTTLED_STATUSES = (429, 529)
 # Of httpx, requests, urllib3, aiohttp, boto3 and ssl. By name, so that none of them has to be installed.
 _NOT_CONNECTED = {
     *("ConnectError", "ConnectTimeout", "NewConnectionError", "ClientConnectorError"),
@@ -38,6 +40,18 @@ _SDKS = (
 )
 # How the names of Bedrock's operations begin. botocore's errors do not name their service.
 _BEDROCK_OPERATIONS = ("Converse", "InvokeModel", "StartAsyncInvoke", "CreateModelInvocationJob")
+_LIBRARIES = ("httpx", "httpx2", "requests", "aiohttp", "urllib")
+# Where their exceptions keep the URL.
+_URLS = (attrgetter("request.url"), attrgetter("request_info.url"), attrgetter("url"))
+_HOSTS = [pattern for pattern, profile in HOSTS if profile != "github"]
+_PATHS = re.compile(
+    # The work that follows the root of a model's API. Any service may have a path `/responses`.
+    r"/(v1(/audio|/images)?|chat|openai)/"
+    r"(completions|responses|embed(dings)?|moderations|ocr|rerank|speech|generations|tokenize)/*$"
+    # The paths of Azure, Gemini, Bedrock and Cloudflare that name a model.
+    r"|/openai/deployments/[^/]*/|/(models|tunedModels)/.*:[^:]*(Contents?|[Pp]redict[^:]*)$"
+    r"|/model/.*/(converse|invoke)[^/]*$|/ai/run/"
+)
 # Exceptions looked at in one chain, which may be circular. An SDK over an HTTP library makes about five.
 _CAUSES_MAX = 16
 # What a stream has beside the JSON of its only event: the event's name, padding and a ping. Any output takes more.
@@ -85,8 +99,7 @@ def outcome_of(error: BaseException) -> Outcome:
         if isinstance(cause, Throttled):
             return Outcome("throttled", cause.retry_after, cause.dimension)
         if (answer := _answer_in(cause)) is not None:
-            status, headers = answer
-            return outcome_of_status(status, headers)
+            return outcome_of_status(*answer)
         if _has_not_connected(cause):
             return Outcome("not_sent", connection_failed=not is_shortage(cause))
         if _kinds_of(cause) & _NOT_TRIED:
@@ -96,7 +109,8 @@ def outcome_of(error: BaseException) -> Outcome:
 
 def outcome_of_status(status: int, headers: object) -> Outcome:
     """How a call has ended whose response is an error."""
-    return Outcome("throttled", _retry_after(headers)) if status in THROTTLED_STATUSES else Outcome("failed")
+    # 529 is how some providers say that they are overloaded.
+    return Outcome("throttled", _retry_after(headers)) if status in (429, 529) else Outcome("failed")
 
 
 def _has_not_connected(error: BaseException) -> bool:
@@ -165,7 +179,17 @@ def _kinds_of(error: BaseException) -> set[str]:
 
 
 def _is_of_provider(error: BaseException) -> bool:
-    return _is_of_sdk(error) or is_about_provider(error)
+    """True for an SDK's exception, and for one with a provider's host or path. TypeScript and Go judge URLs alike."""
+    if _is_of_sdk(error):
+        return True
+    if not any(kind.__module__.partition(".")[0] in _LIBRARIES for kind in type(error).__mro__):
+        return False
+    for url_of in _URLS:
+        # httpx raises a `RuntimeError` if the exception has no request.
+        with suppress(AttributeError, RuntimeError, ValueError):
+            url = urlsplit(str(url_of(error)))
+            return any(fnmatchcase(url.hostname or "", it) for it in _HOSTS) or bool(_PATHS.search(url.path))
+    return False
 
 
 def _is_of_sdk(error: BaseException) -> bool:
@@ -228,12 +252,9 @@ def _retry_after(headers: Any) -> float:
         return 0.0
     values = {str(name).lower(): str(value) for name, value in headers.items()}
     for name, read in (("retry-after-ms", _milliseconds), ("retry-after", float), ("retry-after", _until_date)):
-        try:
-            seconds = read(values[name])
-        except (KeyError, ValueError, OverflowError):
-            continue
-        if math.isfinite(seconds):
-            return min(max(seconds, 0.0), RETRY_AFTER_MAX_S)
+        with suppress(KeyError, ValueError, OverflowError):
+            if math.isfinite(seconds := read(values[name])):
+                return min(max(seconds, 0.0), RETRY_AFTER_MAX_S)
     return 0.0
 
 

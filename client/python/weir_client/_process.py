@@ -6,6 +6,7 @@ Threads do not survive `fork`, so a child starts its own on first use.
 import logging
 import multiprocessing.util
 import os
+import re
 import threading
 import weakref
 from collections.abc import Mapping, Sequence
@@ -47,7 +48,9 @@ class _Process:
     def write_logs(self) -> None:
         for level, message in self.runtime.take_logs():
             # Each Rust client warns of an ignored name once, and a process may make many clients.
-            if not _use.warn_if_about_use(message):
+            if found := re.fullmatch("the use of (.+?): (no limit counts .+ no price concerns .+)", message):
+                _use.warn(found[1], found[2])
+            else:
                 _log.log(level, "%s", message)
 
 
@@ -57,26 +60,20 @@ _process: _Process | None = None
 
 def client_of(owner: object, seeds: Sequence[str], options: Mapping[str, object]) -> _native.Client:
     """The Rust client of `owner` in this process. It lives as long as its owner. Raises `Shortage`."""
+    global _process
     process = _process
     if process is None or (client := process.clients.get(owner)) is None:
         try:
-            process, client = _start(owner, seeds, options)
+            with _lock:
+                process = _process = _process or _Process()
+                if (client := process.clients.get(owner)) is None:
+                    client = process.clients[owner] = _native.Client(process.runtime, seeds, options)
         except OSError as error:
             raise Shortage(f"this process lacks the resources to start a client: {error}") from error
     # Not under the lock, which does not keep other greenlets out: starting a thread lets them run.
     if not process.has_log_thread:
         process.start_log_thread()
     return client
-
-
-def _start(owner: object, seeds: Sequence[str], options: Mapping[str, object]) -> tuple[_Process, _native.Client]:
-    global _process
-    with _lock:
-        if _process is None:
-            _process = _Process()
-        if owner not in _process.clients:
-            _process.clients[owner] = _native.Client(_process.runtime, seeds, options)
-        return _process, _process.clients[owner]
 
 
 def flush() -> None:

@@ -58,7 +58,7 @@ def response_of(target: str, status: int, headers: Any, headers_after: object) -
 def bytes_of_body(target: str, body: object) -> bytes:
     """A body as its provider has sent it. Empty if it cannot be one."""
     try:
-        if isinstance(body, dict) and _boto.is_answer(body):
+        if _boto.is_answer(body):
             body = _boto.unread_json(body) or body
         if isinstance(body, list) and any(map(_boto.is_chunk, body)):
             body = b"".join(map(_boto.as_event, body))

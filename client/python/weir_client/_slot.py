@@ -98,10 +98,19 @@ class Slot(ABC):
         """The grant, and whether the wait was subject to `deadline`. Raises `Leave`, or as `Client.admit`."""
         while isinstance(turn := self._claim(can_wait=not (way.blocks and self._blocks_decision())), Future):
             await way.future(turn)
-        with self._counting(turn):
+        try:
             if turn and (grant := await self._admit_or_leave(way, client, ask)) is not None:
                 return grant, False
             return await self._stay(way, client, ask, deadline), True
+        except BaseException:
+            self.not_served()
+            raise
+        finally:
+            if turn:
+                with self._lock:
+                    deciding, self._deciding = self._deciding, None
+                if deciding is not None:
+                    deciding.set_result(None)
 
     def not_served(self) -> None:
         """An admitted call has not reached the provider, or was refused by it: to repeat it costs nothing."""
@@ -141,20 +150,6 @@ class Slot(ABC):
             # So that no waiter cancels it for the others.
             self._deciding.set_running_or_notify_cancel()
             return True
-
-    @contextmanager
-    def _counting(self, decides: bool) -> Iterator[None]:
-        try:
-            yield
-        except BaseException:
-            self.not_served()
-            raise
-        finally:
-            if decides:
-                with self._lock:
-                    deciding, self._deciding = self._deciding, None
-                if deciding is not None:
-                    deciding.set_result(None)
 
 
 _current: ContextVar[Slot | None] = ContextVar("weir_slot", default=None)

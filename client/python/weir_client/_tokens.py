@@ -72,8 +72,7 @@ def usage_of(result: object) -> dict[str, int]:
         Only what was found, so that other dimensions keep their estimate. It never raises.
     """
     counts, reading = _read(result)
-    limited = _limited(counts)
-    used = limited or _other_units(counts)
+    used = _limited(counts) or _other_units(counts)
     # The cluster's `tokens` would include the cache reads.
     is_own = counts.get("cache_read") and not _is_as_at_openai(counts) and "tokens" in used
     own = {"tokens": used.pop("tokens")} if is_own else {}

@@ -6,7 +6,6 @@ can be used is used, the rest keeps its estimate, and each mistake is logged onc
 
 import logging
 import math
-import re
 import unicodedata
 from collections.abc import Collection, Mapping
 from dataclasses import replace
@@ -66,9 +65,11 @@ def use_of(client: _native.Client, target: str, actual: object, charged: Collect
 
 def sendable(target: str, outcome: Outcome) -> Outcome:
     """The outcome without values that a release cannot carry. They usually come from a provider's headers."""
-    if not isinstance(outcome, Outcome) or (outcome.dimension is None and _is_plain_zero(outcome.retry_after)):
+    if not isinstance(outcome, Outcome):
         return outcome
     given: object = outcome.retry_after
+    if outcome.dimension is None and type(given) is float and given == 0:
+        return outcome
     seconds = given.total_seconds() if isinstance(given, timedelta) else 0 if given is None else number_of(given)
     if seconds is None or seconds < 0:
         warn(target, "retry_after is not a number of seconds from 0, so it counts as absent")
@@ -78,10 +79,6 @@ def sendable(target: str, outcome: Outcome) -> Outcome:
         warn(target, "the dimension of a refusal is not a name, so it counts as absent")
         dimension = None
     return replace(outcome, retry_after=float(min(seconds, RETRY_AFTER_MAX_S)), dimension=dimension)
-
-
-def _is_plain_zero(value: object) -> bool:
-    return type(value) is float and value == 0
 
 
 def _items(target: str, actual: Any) -> list[tuple[Any, object]]:
@@ -134,14 +131,6 @@ def is_name(value: object) -> TypeGuard[str]:
     # Control characters, and surrogates, which cannot be encoded.
     is_text = value.isprintable() or not any(unicodedata.category(it) in ("Cc", "Cs") for it in value)
     return is_text and len(value.encode()) <= NAME_BYTES_MAX
-
-
-def warn_if_about_use(message: str) -> bool:
-    """Passes a line of the Rust client's log to `warn` if it names an ignored dimension, and says whether it does."""
-    found = re.fullmatch("the use of (.+?): (no limit counts .+ no price concerns .+)", message)
-    if found is not None:
-        warn(found[1], found[2])
-    return found is not None
 
 
 def warn(target: str, mistake: str) -> None:

@@ -20,7 +20,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from ._dispatch import Callback, dispatcher_of
-from ._green import Hub, current_hub
+from ._green import current_hub
 from ._limits import MAIN_THREAD_WAIT_MS, THREAD_WAIT_MS
 from ._native import Operation, Wakeups
 
@@ -70,27 +70,20 @@ def in_thread(operation: Operation[T], *, daemon: bool = False) -> T:
         daemon: If true, `gevent.wait()` does not wait for it.
     """
     try:
-        hub = current_hub()
-        return _blocking(operation) if hub is None else _yielding(operation, hub, daemon)
+        if (hub := current_hub()) is not None:
+            dispatcher, token = dispatcher_of(hub.hub, lambda: hub), id(operation)
+            while (ready := operation.poll(dispatcher.wakeups, token)) is None:
+                hub.wait(dispatcher, token, daemon=daemon)
+            return ready[0]
+        wakeups = Wakeups()
+        while (ready := operation.poll(wakeups, 0)) is None:
+            # By the system's id, which monkey-patching leaves alone.
+            is_main = threading.get_native_id() == os.getpid()
+            while not wakeups.wait(MAIN_THREAD_WAIT_MS if is_main else THREAD_WAIT_MS):
+                pass
+        return ready[0]
     finally:
         operation.close()
-
-
-def _blocking(operation: Operation[T]) -> T:
-    wakeups = Wakeups()
-    while (ready := operation.poll(wakeups, 0)) is None:
-        # By the system's id, which monkey-patching leaves alone.
-        is_main = threading.get_native_id() == os.getpid()
-        while not wakeups.wait(MAIN_THREAD_WAIT_MS if is_main else THREAD_WAIT_MS):
-            pass
-    return ready[0]
-
-
-def _yielding(operation: Operation[T], hub: Hub, daemon: bool) -> T:
-    dispatcher, token = dispatcher_of(hub.hub, lambda: hub), id(operation)
-    while (ready := operation.poll(dispatcher.wakeups, token)) is None:
-        hub.wait(dispatcher, token, daemon=daemon)
-    return ready[0]
 
 
 class Way:

@@ -9,8 +9,7 @@ from airflow.sdk import get_current_context
 from airflow.sdk.exceptions import AirflowFailException, AirflowRescheduleException
 
 from . import WeirError, sync
-from ._engine import Deferred, Describe, Gated, fits_nowhere
-from ._measure import Measure
+from ._engine import Deferred, Describe, Gated, Measure, fits_nowhere
 from ._refusal import wants_payment
 
 __all__ = ["gated"]

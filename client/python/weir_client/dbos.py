@@ -13,10 +13,8 @@ from typing import Any, TypeVar, cast
 from dbos import DBOS
 
 from . import Client, Throttled, WeirError, sync
-from ._engine import Deferred, Describe, Gated, fits_nowhere
-from ._measure import Measure
-from ._place import is_turned_away
-from ._sleepers import Sleepers
+from ._engine import Deferred, Describe, Gated, Measure, fits_nowhere
+from ._place import Sleepers, is_turned_away
 
 __all__ = ["gated"]
 

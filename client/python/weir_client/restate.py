@@ -8,8 +8,7 @@ from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 from restate import Context, RunOptions, TerminalError
 
 from . import Client, Rejected, WeirError
-from ._engine import Deferred, Describe, Gated, fits_nowhere
-from ._measure import Measure
+from ._engine import Deferred, Describe, Gated, Measure, fits_nowhere
 from ._place import Place, details_of, is_turned_away
 from ._wait import TASKS
 

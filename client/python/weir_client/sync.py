@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, overload
 
 from ._adjustments import Adjusted, Adjustment, adjustment_of, id_conflicts
 from ._answers import Cancellation, Deferral, Receipt, Settlement
-from ._base import OK, BaseClient, BaseGrant, receipt_of
+from ._base import OK, BaseClient, BaseGrant
 from ._call import Call, CallFields, call_of
 from ._keys import Expiry, Key, KeyInfo, key_of, revocation_of
 from ._money import Amount
@@ -286,18 +286,18 @@ class Grant(BaseGrant):
         `None` if the policy has no prices, the call was ungated, prepaid or detached, or the cluster did not answer
         within `answer_within`. Raises `RuntimeError` before the grant has ended.
         """
-        return receipt_of(in_thread(self._receipt())).price
+        return finish(self._receipt(THREADS)).price
 
     def receipt(self) -> Receipt:
         """The call's price as `price` tells it, why that is an estimate, and the reported names that were ignored."""
-        return receipt_of(in_thread(self._receipt()))
+        return finish(self._receipt(THREADS))
 
     def verdict(self) -> Verdict:
         """What the response of `report` means. Waits for the answer to the release, and also works in an outage.
 
         After any other release it is `failed`. Raises `RuntimeError` before the grant has ended.
         """
-        return self._verdict_of_stream() or Verdict(*in_thread(self._guard.verdict()))
+        return finish(self._verdict(THREADS))
 
     def extend(self) -> float | None:
         """Keeps the grant of a long call. Returns the seconds until it expires; `None` if ended or ungated."""

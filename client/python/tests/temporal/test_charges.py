@@ -9,7 +9,7 @@ from temporalio.common import Priority
 from temporalio.exceptions import ApplicationError
 
 from weir_client import Call, Grant, Throttled
-from weir_client.temporal import Gate, WeirPlugin, _usage, settle, usage_of
+from weir_client.temporal import Gate, WeirPlugin, _activity, settle, usage_of
 from weir_client.temporal._limits import THROTTLES_MAX
 
 from .flows import Job
@@ -109,7 +109,7 @@ async def test_a_long_call_extends_its_grant(rig: Rig, monkeypatch: pytest.Monke
         extended.append(await extend(grant))
 
     monkeypatch.setattr(Grant, "extend", spy)
-    monkeypatch.setattr(_usage, "EXTEND_EVERY_S", 0.01)
+    monkeypatch.setattr(_activity, "EXTEND_EVERY_S", 0.01)
     rig.script = [lambda: until(lambda: len(extended) > 1)]
     async with rig.worker():
         await rig.run(rig.job(attempts=1))

@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 from typing import Any
 
 from .. import _native
-from .._base import OK, BaseGrant
+from .._base import FAILED, OK, BaseGrant
 from .._limits import EXTEND_EVERY_S
 from .._outcome import is_cancellation
 from .._wait import Way, in_thread
@@ -115,7 +115,11 @@ class Body:
         take: Any = next if way.blocks else anext
         try:
             while room >= 0 and (chunk := await way.returned(take(self._rest, None))) is not None:
-                room -= self._keep(chunk)
+                if chunk:
+                    self._ahead.append(chunk)
+                    self._arrived(chunk)
+                    self._passed(chunk)
+                room -= len(chunk)
         except Exception as error:
             if is_cancellation(error):
                 raise
@@ -142,13 +146,6 @@ class Body:
         # Not through `self`, which has to be collected once its reader drops it.
         status, scanner = self._status, self._scanner
         grant.outcome, grant._end_stream = OK, lambda it: it._report(status, scanner, False)
-
-    def _keep(self, chunk: bytes) -> int:
-        if chunk:
-            self._ahead.append(chunk)
-            self._arrived(chunk)
-            self._passed(chunk)
-        return len(chunk)
 
     def _replay(self) -> Iterator[bytes]:
         yield from self._ahead
@@ -177,8 +174,12 @@ class Body:
             yield
             self._release(ended=True)
         except Exception as error:
-            if self._grant is not None and not is_cancellation(error):
-                self._grant._report_broken(self._status, self._scanner)
+            grant, is_broken = self._grant, self._status < 400 and not is_cancellation(error)
+            if is_broken and grant is not None and grant.upstream is not None and not grant._guard.released:
+                # Without this, the circuit breaker would take it for a success that its reader has closed.
+                self._scanner.fail()
+                self._release(ended=False)
+                grant.outcome = FAILED
             raise
         finally:
             self._release(ended=False)

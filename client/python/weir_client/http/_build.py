@@ -5,14 +5,15 @@ from collections.abc import Mapping
 from typing import Any
 
 from .._base import BaseClient
+from .._names import expect
 from .._slot import transport_clients
+from .._wait import TASKS, THREADS, finish
 from ..errors import WrongType
 from ._context import Said
 from ._exchange import Gate
 from ._granted import Granted
 from ._library import mixed
 from ._limits import CONNECTIONS_MAX, IDLE_CONNECTIONS_MAX, KEEPALIVE
-from ._transport import AsyncTransport, Transport, Wrapper
 
 _SOCKET_OPTIONS = [
     (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
@@ -22,12 +23,9 @@ _SOCKET_OPTIONS = [
 
 def gate_of(library: Any, weir: object, target: object, provider: object, fields: Mapping[str, Any]) -> Gate:
     """Raises `WrongType`."""
-    if not isinstance(weir, BaseClient):
-        raise WrongType(f"weir must be a weir_client.Client or a sync.Client, not {type(weir).__name__}", field="weir")
-    if not isinstance(target, str):
-        raise WrongType(f"target must be a str, not {type(target).__name__}", field="target")
-    if not isinstance(provider, str | None):
-        raise WrongType(f"provider must be a str, not {type(provider).__name__}", field="provider")
+    expect("weir", weir, BaseClient, "a weir_client.Client or a sync.Client")
+    expect("target", target, str, "a str")
+    expect("provider", provider, str | None, "a str")
     transport_clients[target] = weir
     return Gate(weir, target, provider, Said.of(fields), library)
 
@@ -59,6 +57,43 @@ def client_of(gate: Gate | Granted, options: dict[str, Any], *, asynchronous: bo
             pattern: inner and transport_of(gate, inner, asynchronous=asynchronous) for pattern, inner in mounts.items()
         }
     return mixed(_Client, library.AsyncClient if asynchronous else library.Client)(gate, asynchronous, options)
+
+
+class Wrapper:
+    """Hands each request to its gate, and opens and closes the transport that it wraps."""
+
+    def __init__(self, gate: Gate | Granted, inner: Any) -> None:
+        self._gate, self._inner = gate, inner
+
+
+class Transport(Wrapper):
+    def handle_request(self, request: Any) -> Any:
+        return finish(self._gate.handle(THREADS, request, self._inner.handle_request))
+
+    def __enter__(self) -> Any:
+        self._inner.__enter__()
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self._inner.__exit__(*error)
+
+    def close(self) -> None:
+        self._inner.close()
+
+
+class AsyncTransport(Wrapper):
+    async def handle_async_request(self, request: Any) -> Any:
+        return await self._gate.handle(TASKS, request, self._inner.handle_async_request)
+
+    async def __aenter__(self) -> Any:
+        await self._inner.__aenter__()
+        return self
+
+    async def __aexit__(self, *error: object) -> None:
+        await self._inner.__aexit__(*error)
+
+    async def aclose(self) -> None:
+        await self._inner.aclose()
 
 
 class _Client:

@@ -3,7 +3,8 @@
 import math
 import random
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
@@ -12,11 +13,10 @@ from .._base import BaseClient, BaseGrant
 from .._names import integer_of
 from .._outcome import Outcome, is_cancellation, is_shortage
 from .._slot import Ask, current_slot
-from .._wait import Way
+from .._wait import Way, finish
 from ..errors import DeadlinePassed, Rejected, WeirError
 from ._body import Body
 from ._context import Said, said
-from ._form import outline_of_form
 from ._library import mixed
 from ._limits import (
     HOLD_MAX_S,
@@ -30,16 +30,20 @@ from ._limits import (
     WAIT_SHARE,
 )
 from ._refusal import refusal
-from ._write import Late, checking
 
 # Of the libraries' errors, those that come before any byte of the request has left.
 _NOT_SENT = ("ConnectError", "ConnectTimeout", "PoolTimeout", "ProxyError", "UnsupportedProtocol")
+_WRITES = ("http11.send_request_headers.started", "http2.send_request_headers.started")
 
 GRANT = "weir_grant"
 """The extension of a provider's response that holds the name of its call's grant."""
 
 Send = Callable[[Any], Any]
 """Sends a request, and returns its response in the caller's `Way`."""
+
+
+class Late(Exception):
+    """Stops a request before its first byte. Its cause, if any, is why the call has got no new grant."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +84,7 @@ class Exchange:
     def _estimate(self, own: Said) -> Ask:
         gate, request = self._gate, self._request
         tenant, priority, own_labels, own_cost, own_max, _ = own
-        url, body = request.url, request.read() if self._is_repeatable else outline_of_form(request)
+        url, body = request.url, request.read() if self._is_repeatable else _outline_of_form(request)
         host = url.netloc.decode("ascii")
         found = _native.estimate(host, url.raw_path, body, gate.provider, request.method)
         labels, cost, cost_max, singly, self._answers = found
@@ -186,7 +190,7 @@ class Exchange:
         """The response. Raises `Late` if the grant was late at the write, and nothing was sent."""
         try:
             self.sending()
-            with checking(self._way, self._request, grant, lambda: self._renew(grant, holds_connection=True)):
+            with self._checking(grant):
                 return await self._way.returned(send(self._request))
         except Late as late:
             if grant._guard.released:
@@ -203,6 +207,41 @@ class Exchange:
         finally:
             if self._timeout is not None:
                 self._request.extensions["timeout"] = self._timeouts
+
+    @contextmanager
+    def _checking(self, grant: BaseGrant) -> Iterator[None]:
+        """Checks a grant when its request is about to be written, by the `trace` extension of httpcore.
+
+        Until then, a wait for the pool, a handshake or a busy event loop may have used up the reply window. An inner
+        transport that is not built on httpcore ignores the extension, and sends on the check that came with the grant.
+        """
+        extensions, own, has_written = self._request.extensions, self._request.extensions.get("trace"), False
+
+        async def trace(event: str, info: Any) -> None:
+            nonlocal has_written
+            # The caller's own trace still gets all events.
+            if own is not None:
+                await self._way.returned(own(event, info))
+            # A proxy's tunnel comes before the call, and a redirect that an inner client follows comes after it.
+            if event not in _WRITES or has_written or info["request"].method == b"CONNECT":
+                return
+            try:
+                while not grant.is_current():
+                    # In HTTP/2 only the write takes the stream's number, so nothing may come between, and the
+                    # connection stays open. HTTP/1 would close it, and a handshake could make the next grant late too.
+                    if event.startswith("http2") or not await self._renew(grant, holds_connection=True):
+                        raise Late
+            except WeirError as error:
+                raise Late from error
+            has_written = True
+
+        extensions["trace"] = (lambda event, info: finish(trace(event, info))) if self._way.blocks else trace
+        try:
+            yield
+        finally:
+            extensions.pop("trace", None)
+            if own is not None:
+                extensions["trace"] = own
 
     async def _renew(self, grant: BaseGrant, *, holds_connection: bool) -> bool:
         """Replaces a grant that was late at the write. False if that takes too long for a connection."""
@@ -279,3 +318,15 @@ def final(response: Any) -> Any:
     """Keeps an SDK from sleeping and trying again."""
     response.headers["x-should-retry"] = "false"
     return response
+
+
+def _outline_of_form(request: Any) -> bytes:
+    """For the estimate, the request's multipart form without the files that httpx has yet to read. Otherwise empty."""
+    parts = []
+    for field in getattr(request.stream, "fields", None) or ():
+        value = getattr(field, "value", None)
+        header = f'--outline\r\nContent-Disposition: form-data; name="{field.name}"'
+        header += "; filename=f" if value is None else ""
+        content = value.encode(errors="replace") if isinstance(value, str) else value or b""
+        parts.append(b"%s\r\n\r\n%s\r\n" % (header.encode(errors="replace"), content))
+    return b"".join([*parts, b"--outline--"]) if parts else b""

@@ -11,8 +11,8 @@ from litellm.constants import LITELLM_LOGGING_NO_UPSTREAM_LLM_CALL
 from litellm.integrations.custom_logger import CustomLogger
 
 from .._asyncio import Client
-from .._names import Name
-from ..errors import Invalid, WrongType
+from .._names import Name, expect
+from ..errors import Invalid
 from ..http._context import Cost, Said
 from . import _detours, _rust, _send, _unsupported
 from ._caller import PROXY_TENANT, Caller, Own, current, current_or_own, note_route, priority_of, routed, tenant_of
@@ -65,14 +65,11 @@ class Hook(CustomLogger):  # type: ignore[misc]
             Invalid: An option or a variable is wrong, or this LiteLLM has a route that the hook cannot gate.
         """
         super().__init__()
-        if not isinstance(client, Client | None):
-            raise WrongType(f"client must be a weir_client.Client, not {type(client).__name__}", field="client")
-        if not isinstance(target, str | None):
-            raise WrongType(f"target must be a str, not {type(target).__name__}", field="target")
+        expect("client", client, Client | None, "a weir_client.Client")
+        expect("target", target, str | None, "a str")
         if target == "":
             raise Invalid("target must not be empty; leave it out for the default", field="target")
-        if not callable(tenant):
-            raise WrongType(f"tenant must be a function, not {type(tenant).__name__}", field="tenant")
+        expect("tenant", tenant, Callable, "a function")
         if wait_max is None:
             wait = wait_of(variable("WEIR_WAIT_MAX_S") or WAIT_DEFAULT_S, "WEIR_WAIT_MAX_S")
         else:

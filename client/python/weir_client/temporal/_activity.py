@@ -1,26 +1,51 @@
 """The plugin around activities: ask, run, settle."""
 
-from collections.abc import Callable, Mapping, Sequence
+import asyncio
+import logging
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
+from decimal import Decimal
 from typing import Any
 
 from temporalio import activity
 from temporalio.exceptions import ApplicationError
 from temporalio.worker import ActivityInboundInterceptor, ActivityOutboundInterceptor, ExecuteActivityInput
 
-from .._measure import Measure
-from .._outcome import grant_misuse_in
+from .._asyncio import Grant
+from .._engine import Measure, settle_with
+from .._limits import EXTEND_EVERY_S
+from .._outcome import grant_misuse_in, is_cancellation
+from .._upstream import has_other, moves_on, running
 from ..errors import Invalid, WeirError, WrongType
 from ._admitter import Admitter
 from ._attempt import Attempt
-from ._failure import failure_of, final_failure_of
-from ._gate import Gate
+from ._gate import Gate, failure_of
 from ._limits import PAUSE_S, THROTTLES_MAX
 from ._messages import Header
 from ._slot import ActivitySlot
-from ._usage import holding, settle_by
 
 GateOf = Gate | Callable[..., Gate]
 """A gate, or a function that makes it from the activity's arguments."""
+
+_log = logging.getLogger("weir_client.temporal")
+_held: ContextVar[Grant | None] = ContextVar("weir_grant", default=None)
+
+
+def settle(**actual: object) -> None:
+    """Reports from inside an activity that its call was served and used these units, whatever happens next.
+
+    Like `Grant.settle`, it never raises over a value. Does nothing in an activity that is not gated, or runs in another
+    process than its worker.
+    """
+    if (grant := _held.get()) is not None:
+        settle_with(grant, lambda _: actual, None, _log)
+
+
+async def price() -> Decimal | None:
+    """After `settle`, what the activity's call cost, as `Grant.price` tells it. `None` where `settle` does nothing."""
+    grant = _held.get()
+    return None if grant is None else await grant.price()
 
 
 class ActivityInbound(ActivityInboundInterceptor):
@@ -44,20 +69,21 @@ class ActivityInbound(ActivityInboundInterceptor):
         if attempt is None or grant is None:
             return await self._without_gate(input, header)
         try:
-            with holding(grant, attempt):
+            with _holding(grant, attempt):
                 result = await self.next.execute_activity(input)
-                settle_by(self._usage, result)
+                if grant.outcome is None:
+                    settle_with(grant, self._usage, result, _log)
                 return result
         except Exception as error:
             if (misuse := grant_misuse_in(error)) is not None:
                 raise failure_of(misuse) from error
             if grant._status >= 400 and (await grant.verdict()).kind == "too_large":
-                if not attempt.moves_on(grant.upstream):
-                    raise final_failure_of(error) from error
+                if not moves_on(attempt.call, grant.upstream, attempt.call.id):
+                    raise _final_failure_of(error) from error
                 if _may_ask_again(attempt, error):
                     raise attempt.sleep(0, f"the call is too large for {grant.upstream}", throttled=True) from error
             elif grant.outcome and grant.outcome.kind == "throttled":
-                pause = 0.0 if attempt.can_leave(grant.upstream) else grant.outcome.retry_after or PAUSE_S
+                pause = 0.0 if has_other(attempt.call, grant.upstream) else grant.outcome.retry_after or PAUSE_S
                 if pause < attempt.time_left() and _may_ask_again(attempt, error):
                     raise attempt.sleep(pause, "the provider refused the call", throttled=True) from error
             raise
@@ -110,6 +136,31 @@ class _Outbound(ActivityOutboundInterceptor):
         super().heartbeat(*(self.info().heartbeat_details if self._details is None else self._details))
 
 
+@contextmanager
+def _holding(grant: Grant, attempt: Attempt) -> Iterator[None]:
+    """Keeps the grant alive and within reach of `settle` and `granted_upstream`, and releases it at the end."""
+    token, extending = _held.set(grant), asyncio.create_task(_keep(grant))
+    try:
+        with running(grant, attempt.call.id):
+            try:
+                yield
+            except BaseException as error:
+                is_unanswered = grant.upstream is not None and grant.outcome is None
+                if is_unanswered and is_cancellation(error) and attempt.has_timed_out():
+                    grant._give_up(has_timed_out=True)
+                raise
+    finally:
+        extending.cancel()
+        _held.reset(token)
+
+
+async def _keep(grant: Grant) -> None:
+    while True:
+        await asyncio.sleep(EXTEND_EVERY_S)
+        with suppress(WeirError):
+            await grant.extend()
+
+
 def _may_ask_again(attempt: Attempt, refusal: Exception) -> bool:
     """False if the activity or its retry policy calls the refusal final, or there were too many."""
     kind: str | None = type(refusal).__name__
@@ -121,3 +172,10 @@ def _may_ask_again(attempt: Attempt, refusal: Exception) -> bool:
     if policy is not None and kind in (policy.non_retryable_error_types or ()):
         return False
     return attempt.header.throttles < THROTTLES_MAX
+
+
+def _final_failure_of(error: Exception) -> ApplicationError:
+    """An activity's own error as Temporal would convert it, but without a retry."""
+    if isinstance(error, ApplicationError):
+        return ApplicationError(error.message, *error.details, type=error.type, non_retryable=True)
+    return ApplicationError(str(error), type=type(error).__name__, non_retryable=True)

@@ -6,7 +6,6 @@ import random
 import shlex
 from collections import Counter
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import lru_cache, partial
 
 from temporalio import activity
@@ -33,14 +32,6 @@ _UNDECIDED = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Patience:
-    """The plugin's options of the same names, in seconds."""
-
-    wait_in_place: float
-    outage_max: float
-
-
 class _AsyncView(Client):
     """A client for threads as one for asyncio: another way to wait for the same Rust client."""
 
@@ -56,8 +47,8 @@ class _AsyncView(Client):
 class Admitter:
     """What the waiting calls of one worker share."""
 
-    def __init__(self, client: Client, patience: Patience, slots: int, local_slots: int) -> None:
-        self.client, self.patience = client, patience
+    def __init__(self, client: Client, wait_in_place: float, outage_max: float, slots: int, local_slots: int) -> None:
+        self.client, self.wait_in_place, self.outage_max = client, wait_in_place, outage_max
         # Slots that may still wait in place, by `is_local`. The other half is for calls and for other activities.
         self.room = Counter({False: slots // 2, True: local_slots // 2})
         self.sleepers = Sleepers(client)
@@ -85,8 +76,8 @@ class Admitter:
             WeirError: The call cannot be made.
         """
         try:
-            call = attempt.call(await self.priority(attempt))
-            return await _Wait(self, self._target(call.target), attempt, call).run()
+            attempt.make_call(await self.priority(attempt))
+            return await _Wait(self, attempt).run()
         except asyncio.CancelledError:
             if _is_handed_over():
                 raise attempt.sleep(0, "the worker shuts down") from None
@@ -96,8 +87,9 @@ class Admitter:
 class _Wait:
     """The asks of one attempt."""
 
-    def __init__(self, admitter: Admitter, target: Target, attempt: Attempt, call: Call) -> None:
-        self._admitter, self._target, self._attempt, self._call = admitter, target, attempt, call
+    def __init__(self, admitter: Admitter, attempt: Attempt) -> None:
+        self._admitter, self._attempt, self._call = admitter, attempt, attempt.call
+        self._target = admitter._target(self._call.target)
         self._ticket: Ticket | str | None = attempt.ticket
         self._watch_s = 0.0
 
@@ -166,7 +158,7 @@ class _Wait:
 
     def _bounds(self) -> tuple[float, float]:
         """The longest expected wait that stays in place, and the longest time in the slot."""
-        attempt, expected = self._attempt, self._admitter.patience.wait_in_place
+        attempt, expected = self._attempt, self._admitter.wait_in_place
         if attempt.sleeps_are_counted:
             total = attempt.timeout() * limits.TIMEOUT_PART_COUNTED
             return total, total
@@ -230,7 +222,7 @@ class _Wait:
     def _outage(self, pause: float, why: str) -> Exception:
         # Either time alone misleads: a call may be old from queueing, and a worker idle between two outages.
         lasted = min(self._target.undecided(), self._attempt.age())
-        if lasted >= self._admitter.patience.outage_max:
+        if lasted >= self._admitter.outage_max:
             client = self._admitter.client
             return Unavailable(f"{client!r} got no decision on {self._call.target} in {lasted:.0f} s: {why}")
         return self._sleep(pause, why)

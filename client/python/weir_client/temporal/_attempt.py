@@ -16,7 +16,7 @@ from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 from .._call import Call
 from .._names import name_of
 from .._place import Place
-from .._upstream import avoiding_failed, has_other, moves_on
+from .._upstream import avoiding_failed
 from ._gate import ROUTING_FIELDS, Gate
 from ._limits import ID_PART_CHARS, SLEEP_MIN_S
 from ._messages import DEFERRED, Header, Sleep
@@ -27,6 +27,9 @@ _PRIORITY_KEY_DEFAULT = 3
 
 class Attempt:
     """Made in the activity's context, when its call is asked for. Times are seconds."""
+
+    call: Call
+    """Set by `make_call`, once the priority is known."""
 
     def __init__(
         self,
@@ -44,7 +47,6 @@ class Attempt:
         """Its place in the queue, once it has one."""
         self.ticket = header.ticket
         """From `held_ticket`, for the next attempt."""
-        self._call: Call | None = None
         self._asked_at = time.monotonic()
         self._began = self._asked_at if began is None else began
         self._beat = beat or (lambda: activity.heartbeat(*self.info.heartbeat_details))
@@ -65,7 +67,7 @@ class Attempt:
         policy = self.info.retry_policy
         return not self.header.workflow_sleeps and policy is not None and policy.maximum_attempts > 0
 
-    def call(self, priority: str) -> Call:
+    def make_call(self, priority: str) -> None:
         """The same in all attempts and workers, which is what keeps the place in the queue."""
         gate, info = self.gate, self.info
         ids = [info.workflow_run_id or info.activity_run_id or "", info.activity_id]
@@ -85,21 +87,7 @@ class Attempt:
             affinity=gate.affinity,
             id="/".join([*(quote(part)[:ID_PART_CHARS] for part in ids), digest[:16]]),
         )
-        self._call = avoiding_failed(call, call.id, is_first_run=info.attempt == 1 and not self.header.waited_s)
-        return self._call
-
-    @property
-    def call_id(self) -> str:
-        """Empty until the call is made."""
-        return "" if self._call is None else self._call.id
-
-    def can_leave(self, upstream: str | None) -> bool:
-        """True if the call may find another upstream than this one, which has not failed it."""
-        return self._call is not None and has_other(self._call, upstream)
-
-    def moves_on(self, upstream: str | None) -> bool:
-        """Notes that the call is too large for this upstream. True if it may find another."""
-        return self._call is not None and moves_on(self._call, upstream, self._call.id)
+        self.call = avoiding_failed(call, call.id, is_first_run=info.attempt == 1 and not self.header.waited_s)
 
     def in_slot(self) -> float:
         return time.monotonic() - self._began

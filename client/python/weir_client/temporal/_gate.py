@@ -1,4 +1,4 @@
-"""What an activity asks Weir for."""
+"""What an activity asks Weir for, and how it fails if that is refused."""
 
 from collections.abc import Collection, Mapping
 from dataclasses import KW_ONLY, dataclass
@@ -6,10 +6,11 @@ from typing import SupportsIndex
 from uuid import UUID
 
 from temporalio import workflow
+from temporalio.exceptions import ApplicationError
 
-from .._names import integer_of, name_of, names_of
-from ..errors import WrongType
-from ._failure import failure_of
+from .._names import expect, integer_of, name_of, names_of
+from .._place import details_of, is_turned_away
+from ..errors import Rejected, WeirError, WrongType
 
 ROUTING_FIELDS = ("upstreams", "avoid", "affinity")
 """The fields in which the asks of one call may differ."""
@@ -63,9 +64,17 @@ class Gate:
                 continue
             expect(field, mapping, Mapping)
             for key in mapping:
-                expect(field, key, str, f"a key of {field}")
+                expect(field, key, str, what=f"a key of {field}")
             # A plain copy can be written as JSON, and does not change while the call waits.
             object.__setattr__(self, field, {key: read(field, key, value) for key, value in mapping.items()})
+
+
+def failure_of(error: WeirError) -> ApplicationError:
+    """Ends an activity or a workflow. Temporal would retry any other exception for ever."""
+    detail: dict[str, object] = {"reason": error.reason, "field": error.field}
+    if isinstance(error, Rejected) and (error.cause is not None or is_turned_away(error)):
+        detail |= details_of(error)
+    return ApplicationError(str(error), detail, type=f"Weir{type(error).__name__}", non_retryable=True)
 
 
 def _units(field: str, dimension: str, value: object) -> int:
@@ -75,10 +84,5 @@ def _units(field: str, dimension: str, value: object) -> int:
 
 
 def _label(field: str, name: str, value: object) -> object:
-    expect(field, value, str, f"{field}[{name!r}]")
+    expect(field, value, str, what=f"{field}[{name!r}]")
     return value
-
-
-def expect(field: str, value: object, kind: type, what: str | None = None) -> None:
-    if not isinstance(value, kind) or isinstance(value, bool):
-        raise WrongType(f"{what or field} must be {kind.__name__}, not {type(value).__name__}", field=field)

@@ -11,9 +11,9 @@ from temporalio.api.common.v1 import RetryPolicy as RetryPolicyProto
 from temporalio.common import Priority, RetryPolicy
 from typing_extensions import Required, TypedDict, Unpack
 
+from .._names import expect
 from ..errors import Invalid, WeirError
-from ._failure import failure_of
-from ._gate import ROUTING_FIELDS, Gate, expect
+from ._gate import ROUTING_FIELDS, Gate, failure_of
 from ._limits import FAIRNESS_KEY_BYTES_MAX
 from ._workflow import IS_NAMED, next_gate
 
@@ -120,9 +120,9 @@ def _check(options: Mapping[str, object]) -> None:
 
 def _check_retry_policy(policy: RetryPolicy) -> None:
     field = "retry_policy"
-    expect(field, policy.initial_interval, timedelta, "retry_policy.initial_interval")
+    expect(field, policy.initial_interval, timedelta, what="retry_policy.initial_interval")
     if policy.maximum_interval is not None:
-        expect(field, policy.maximum_interval, timedelta, "retry_policy.maximum_interval")
+        expect(field, policy.maximum_interval, timedelta, what="retry_policy.maximum_interval")
     try:
         policy.apply_to_proto(RetryPolicyProto())
     except (TypeError, ValueError, OverflowError) as error:
@@ -132,7 +132,7 @@ def _check_retry_policy(policy: RetryPolicy) -> None:
 def _check_priority(priority: Priority) -> None:
     field, key, weight = "priority", priority.fairness_key, priority.fairness_weight
     if key is not None:
-        expect(field, key, str, "priority.fairness_key")
+        expect(field, key, str, what="priority.fairness_key")
         if (size := len(key.encode(errors="replace"))) > FAIRNESS_KEY_BYTES_MAX:
             message = f"priority.fairness_key must be at most {FAIRNESS_KEY_BYTES_MAX} bytes, not {size}"
             raise Invalid(message, field=field)

@@ -22,12 +22,13 @@ from temporalio.worker.workflow_sandbox import SandboxedWorkflowRunner
 
 from .. import sync
 from .._asyncio import Client
-from .._measure import Measure
+from .._engine import Measure
+from .._names import expect
 from .._native import __version__
 from .._tokens import usage_of
 from ..errors import Invalid, WrongType
 from ._activity import ActivityInbound, GateOf
-from ._admitter import Admitter, Patience
+from ._admitter import Admitter
 from ._gate import Gate
 from ._limits import OPTION_MAX_S, OUTAGE_MAX_S, SLOTS_DEFAULT, WAIT_IN_PLACE_S
 from ._workflow import ENDED, IS_NAMED, WorkflowInbound
@@ -68,8 +69,7 @@ class WeirPlugin(SimplePlugin):
             Invalid: An option is wrong.
         """
         super().__init__("weir", workflow_runner=_passing_through)
-        if not callable(usage):
-            raise WrongType(f"usage must be a function, not {type(usage).__name__}", field="usage")
+        expect("usage", usage, Callable, "a function")
         if isinstance(cluster, sync.Client):
             message = "cluster must be a weir_client.Client, not a sync.Client, even for threaded activities"
             raise WrongType(message, field="cluster")
@@ -77,7 +77,7 @@ class WeirPlugin(SimplePlugin):
         self._gates = {} if activities is None else _by_name(activities)
         self._named = frozenset({*self._gates, *_names(deferrable)})
         self._usage = usage
-        self._patience = Patience(_seconds("wait_in_place", wait_in_place), _seconds("outage_max", outage_max))
+        self._patience = _seconds("wait_in_place", wait_in_place), _seconds("outage_max", outage_max)
 
     def version(self) -> str:
         """Called by Temporal, in the versions of its SDK that report those of plugins."""
@@ -120,7 +120,7 @@ class WeirPlugin(SimplePlugin):
         slots = config.get("max_concurrent_activities") or SLOTS_DEFAULT
         local_slots = config.get("max_concurrent_local_activities") or SLOTS_DEFAULT
         # Last, so that nothing comes between the grant and the activity's code.
-        admitter = Admitter(self.client, self._patience, slots, local_slots)
+        admitter = Admitter(self.client, *self._patience, slots, local_slots)
         return [*others, _Interceptor(admitter, self._gates, self._named, self._usage)]
 
 

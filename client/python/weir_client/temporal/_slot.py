@@ -62,7 +62,7 @@ class ActivitySlot(Slot):
 
     def _leave_if_long(self, ask: Ask, pause: float) -> None:
         attempt = self._attempt(ask)
-        if self._admitter.patience.wait_in_place < pause < attempt.time_left():
+        if self._admitter.wait_in_place < pause < attempt.time_left():
             self._leave(attempt.sleep(pause, "the provider refused the call", throttled=True))
 
     def _blocks_decision(self) -> bool:
@@ -124,7 +124,8 @@ class ActivitySlot(Slot):
             if error.field != "priority" or attempt.gate.priority:
                 raise
         priority = priority_for(attempt.priority_key, await way.result(client._rust.priorities(ask.target)))
-        return await super()._stay(way, client, ask._replace(priority=priority), _left(deadline, attempt))
+        left = None if deadline is None else max(deadline - attempt.time_waiting(), 0)
+        return await super()._stay(way, client, ask._replace(priority=priority), left)
 
     def _is_in_loop(self) -> bool:
         try:
@@ -137,10 +138,6 @@ class ActivitySlot(Slot):
         if self._is_in_loop():
             return await wait
         return await way.future(self._context.copy().run(asyncio.run_coroutine_threadsafe, wait, self._loop))
-
-
-def _left(deadline: float | None, attempt: Attempt) -> float | None:
-    return None if deadline is None else max(deadline - attempt.time_waiting(), 0)
 
 
 def _still_waiting(attempt: Attempt) -> None:
