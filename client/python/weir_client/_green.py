@@ -28,7 +28,7 @@ class Hub(Loop, ABC):
     def _soon(self, callback: Callback) -> None: ...
 
     def _keep_running(self, resume: Callback) -> Callback | None:
-        """Keeps the hub from finishing. Returns what ends that, or `None` for a hub that never finishes."""
+        """Keeps the hub from finishing, if it needs that. Returns what lets it finish again."""
         return None
 
     def wait(self, dispatcher: Dispatcher, token: int, *, daemon: bool) -> None:

@@ -151,17 +151,17 @@ def _read(result: object) -> tuple[dict[str, int], Reading | None]:
     for event in result if isinstance(result, list | tuple) else [result]:
         answer = event
         for envelope in _ENVELOPES:
-            if not _counts(answer) and (inner := _member(answer, envelope)) is not None:
+            if not _counts(answer) and (inner := member(answer, envelope)) is not None:
                 event, answer = answer, inner
         found = _counts(answer)
-        if isinstance(kind := _member(event, "type"), str) and kind == "message_start":
+        if isinstance(kind := member(event, "type"), str) and kind == "message_start":
             # A placeholder. If the stream breaks off, the output is unknown.
             found.pop("output", None)
             has_begun = True
         if found:
             # The first event has the input, and the last ones have the rest.
             answers[1:] = [*answers[1:][-1:], answer]
-        if found and isinstance(id := _member(answer, "id"), str) and id:
+        if found and isinstance(id := member(answer, "id"), str) and id:
             ids.add(id)
         counts |= found
     # Of several answers, as in a conversation, it is unknown which this call paid for.
@@ -175,17 +175,17 @@ def _read(result: object) -> tuple[dict[str, int], Reading | None]:
 
 def _reading_of(answers: list[object], *, is_whole: bool) -> Reading | None:
     """`None` if the counts are all zero, or if a copy of the usage lacks some: the cluster would not see those."""
-    usages = [usage for answer in answers for name in _USAGE if _counts({name: (usage := _member(answer, name))})]
+    usages = [usage for answer in answers for name in _USAGE if _counts({name: (usage := member(answer, name))})]
     sent = tuple(map(as_sent, usages))
     counts = [_counts({"usage": it}) for it in sent]
     if counts != [_counts({"usage": it}) for it in usages]:
         return None
     # A bare `tokens` is a program's own count, which no provider sends.
-    if not any(any(it.values()) for it in counts) or any(_units(_member(it, "tokens")) is not None for it in sent):
+    if not any(any(it.values()) for it in counts) or any(_units(member(it, "tokens")) is not None for it in sent):
         return None
 
     def last(*paths: str) -> str | None:
-        found = (reduce(_member, path.split("."), answer) for answer in reversed(answers) for path in paths)
+        found = (reduce(member, path.split("."), answer) for answer in reversed(answers) for path in paths)
         return next((it for it in found if isinstance(it, str)), None)
 
     model = last("model", "modelVersion", "model_version", "response_metadata.model_name")
@@ -194,13 +194,13 @@ def _reading_of(answers: list[object], *, is_whole: bool) -> Reading | None:
 
 def _counts(answer: object) -> dict[str, int]:
     # Only Cohere's `meta` is usage. Any other result may have one, with numbers of its own.
-    names_of_usage = (it for it in _USAGE if it != "meta" or _member(_member(answer, it), "billed_units") is not None)
-    usages = [usage for name in names_of_usage if (usage := _member(answer, name)) is not None]
+    names_of_usage = (it for it in _USAGE if it != "meta" or member(member(answer, it), "billed_units") is not None)
+    usages = [usage for name in names_of_usage if (usage := member(answer, name)) is not None]
     counts: dict[str, int] = {}
     for usage in usages:
         for count, names in _COUNTS.items():
             for name in names:
-                if (units := _units(reduce(_member, name.split("."), usage))) is not None:
+                if (units := _units(reduce(member, name.split("."), usage))) is not None:
                     counts.setdefault(count, units)
     return counts
 
@@ -213,7 +213,7 @@ def _units(value: object) -> int | None:
     return None
 
 
-def _member(value: object, name: str) -> object:
+def member(value: object, name: str) -> object:
     # A property may raise anything, as that of a stream that was not read does.
     with suppress(Exception):
         return value.get(name) if isinstance(value, Mapping) else getattr(value, name, None)

@@ -12,7 +12,11 @@ from .._limits import EXTEND_EVERY_S
 from .._outcome import is_cancellation
 from .._wait import Way, in_thread
 from ..errors import WeirError
-from ._limits import DECODE_BYTES, ERROR_BYTES_MAX
+
+ERROR_BYTES_MAX = 64 * 1024
+"""Of an error's body as it was sent, read before the verdict is asked for. The caller gets the rest as it comes."""
+DECODE_BYTES = 1024
+"""Compressed bytes that are decoded at a time for nobody but the scanner: gzip makes at most a megabyte of them."""
 
 
 class Decoder:

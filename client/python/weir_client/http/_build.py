@@ -13,15 +13,19 @@ from ._context import Said
 from ._exchange import Gate
 from ._granted import Granted
 from ._library import mixed
-from ._limits import CONNECTIONS_MAX, IDLE_CONNECTIONS_MAX, KEEPALIVE
 
+CONNECTIONS_MAX = 1000
+IDLE_CONNECTIONS_MAX = 100
+"""The defaults of OpenAI's and Anthropic's SDKs. Those of httpx would keep admitted calls waiting for a connection."""
+KEEPALIVE = {"TCP_KEEPIDLE": 60, "TCP_KEEPINTVL": 60, "TCP_KEEPCNT": 5}
+"""Seconds, seconds and probes, as in Anthropic's SDK. Gateways drop a connection that is silent while a model works."""
 _SOCKET_OPTIONS = [
     (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
     *((socket.IPPROTO_TCP, getattr(socket, name), value) for name, value in KEEPALIVE.items() if hasattr(socket, name)),
 ]
 
 
-def gate_of(library: Any, weir: object, target: object, provider: object, fields: Mapping[str, Any]) -> Gate:
+def gate_of(library: Any, weir: BaseClient, target: str, provider: str | None, fields: Mapping[str, Any]) -> Gate:
     """Raises `WrongType`."""
     expect("weir", weir, BaseClient, "a weir_client.Client or a sync.Client")
     expect("target", target, str, "a str")

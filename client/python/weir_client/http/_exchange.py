@@ -18,18 +18,28 @@ from ..errors import DeadlinePassed, Rejected, WeirError
 from ._body import Body
 from ._context import Said, said
 from ._library import mixed
-from ._limits import (
-    HOLD_MAX_S,
-    OWN_LABELS_MAX,
-    PAUSE_MAX_S,
-    PAUSE_S,
-    READ_MIN_S,
-    RETRIES_MAX,
-    SIGNED_WAIT_MAX_S,
-    WAIT_IGNORED_S,
-    WAIT_SHARE,
-)
 from ._refusal import refusal
+
+RETRIES_MAX = 3
+"""How often a throttled call is sent again. A provider that still refuses it has a reason that Weir cannot see."""
+PAUSE_S = 0.25
+"""Before the first of these retries if the provider names no wait. It doubles, and up to half of it is left out."""
+PAUSE_MAX_S = 600.0
+"""A request without a timeout does not wait this long for a retry. It is the default timeout of the SDKs."""
+WAIT_SHARE = 0.5
+"""Of a request's timeout, what its waits may take by default. While demand is above a cap, every call waits as long as
+it may, so without this share each would be sent, paid for and given up before its answer."""
+SIGNED_WAIT_MAX_S = 240.0
+"""The longest wait of a request with a signature for AWS, which lasts five minutes. The rest is for clocks' errors."""
+WAIT_IGNORED_S = 0.05
+"""A wait up to this long is not taken from the request's timeout: it is the time of one ask."""
+READ_MIN_S = 0.001
+"""What is left of a timeout at least. To a socket, zero means something else."""
+HOLD_MAX_S = 5.0
+"""How long a request keeps its connection while a late grant is replaced: as long as httpx trusts an idle one. Without
+a bound, it could also wait for a slot whose holder waits for that connection."""
+OWN_LABELS_MAX = 6
+"""The most labels of a caller that leave room for `provider` and `generates` among the eight of a call."""
 
 # Of the libraries' errors, those that come before any byte of the request has left.
 _NOT_SENT = ("ConnectError", "ConnectTimeout", "PoolTimeout", "ProxyError", "UnsupportedProtocol")

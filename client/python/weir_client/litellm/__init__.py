@@ -3,8 +3,7 @@
 LiteLLM's callbacks cannot gate a call exactly. They run before its cache is asked and well before anything is sent,
 miss the retries of the SDKs beneath, and do not all fire when a caller hangs up. So the callbacks in `_hook` only note
 who calls (`_caller`) and where LiteLLM is about to send (`_deployment`). `_send` then recognises that request as httpx
-sends it, and `_try` hands it to the transport of `weir_client.http`. `_refusal` carries Weir's refusals past LiteLLM's
-router.
+sends it, and hands it to the transport of `weir_client.http`. `_refusal` carries its refusals past LiteLLM's router.
 
 LiteLLM has other ways to send. `_rust` gates the routes that run in Rust, and `_detours` leads others back to httpx.
 What neither can gate, `_unsupported` refuses.

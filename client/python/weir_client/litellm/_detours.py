@@ -5,14 +5,14 @@ Those that cannot be led there are refused where they would leave.
 
 from collections.abc import Mapping
 from contextvars import ContextVar
-from functools import cache, wraps
+from functools import cache
 from typing import Any
 
 import litellm
 
 from ._caller import current, current_or_own
 from ._deployment import Address, address_of
-from ._unsupported import refuse_sdk, refuse_websocket
+from ._unsupported import refuse_sdk, refuse_websocket, wrapping
 
 _AIOHTTP = "aiohttp_openai"
 
@@ -46,57 +46,42 @@ def _open_streams_early() -> None:
     Its router opens those of chat completions at once. A route that is translated into one has by then begun its own
     answer, so a refusal would break that off, and no retry or fallback would follow.
     """
-    inner = litellm.acompletion
 
-    @wraps(inner)
+    @wrapping(litellm, "acompletion")
     async def acompletion(*arguments: Any, **keywords: Any) -> Any:
-        response, caller = await inner(*arguments, **keywords), current.get()
+        response, caller = await acompletion.__wrapped__(*arguments, **keywords), current.get()
         is_translated = caller is not None and caller.route not in (None, "acompletion")
         if is_translated and isinstance(response, litellm.CustomStreamWrapper):
             await response.fetch_stream()
         return response
-
-    litellm.acompletion = acompletion
 
 
 def _answer_websockets_by_http() -> None:
     """Without a provider's configuration, LiteLLM makes a request over HTTP for each response on a WebSocket."""
     from litellm.llms.custom_httpx.llm_http_handler import BaseLLMHTTPHandler
 
-    inner = BaseLLMHTTPHandler.async_responses_websocket
-
-    @wraps(inner)
+    @wrapping(BaseLLMHTTPHandler, "async_responses_websocket")
     async def serve(*arguments: Any, **keywords: Any) -> Any:
         if not current_or_own().settings.passes_unsupported:
             keywords["responses_api_provider_config"] = None
-        return await inner(*arguments, **keywords)
-
-    BaseLLMHTTPHandler.async_responses_websocket = serve
+        return await serve.__wrapped__(*arguments, **keywords)
 
 
 def _refuse_other_websockets() -> None:
     """Pass-through routes have no try that could be refused. The WebSockets of guardrails are not announced."""
     from websockets.asyncio.client import connect
 
-    inner = connect.__init__
-
-    @wraps(inner)
+    @wrapping(connect, "__init__")
     def init(connecting: Any, uri: str, **options: Any) -> None:
         if (address := last_announced.get()) is not None and address == address_of(uri):
             refuse_websocket(f"{address[0]}:{address[1]}")
-        inner(connecting, uri, **options)
-
-    connect.__init__ = init  # type: ignore[method-assign, assignment]
+        init.__wrapped__(connecting, uri, **options)
 
 
 def _refuse_vertex_sdk() -> None:
     from litellm.llms.vertex_ai import vertex_ai_non_gemini
 
-    inner = vertex_ai_non_gemini.completion
-
-    @wraps(inner)
+    @wrapping(vertex_ai_non_gemini, "completion")
     def completion(*arguments: Any, **keywords: Any) -> Any:
         refuse_sdk("this model of Vertex AI")
-        return inner(*arguments, **keywords)
-
-    vertex_ai_non_gemini.completion = completion
+        return completion.__wrapped__(*arguments, **keywords)

@@ -19,12 +19,13 @@ from typing import Any
 import httpx
 
 from .._reading import as_sent
+from .._tokens import member
 from .._wait import TASKS
 from ._caller import current_or_own, name_from, note_route, routed
 from ._deployment import Deployment, address_of
 from ._refusal import MARK, as_error
-from ._try import Try
-from ._unsupported import OTHER_VERSION, Unsupported, refuse
+from ._send import Try
+from ._unsupported import OTHER_VERSION, Unsupported, refuse, wrapping
 
 _BRIDGE = "litellm.rust_bridge"
 # These call no provider.
@@ -72,17 +73,15 @@ def _send_messages_through_httpx() -> bool:
     messages: Any = importlib.import_module(f"{_BRIDGE}.host.routes.messages")
     if not hasattr(messages, "transport_handler"):
         return False
-    inner = messages.transport_handler
 
-    @wraps(inner)
+    @wrapping(messages, "transport_handler")
     def transport_handler(*arguments: Any, **keywords: Any) -> Any:
-        chosen = inner(*arguments, **keywords)
+        chosen = transport_handler.__wrapped__(*arguments, **keywords)
         if (progress := _progress.get()) is not None:
             # The first item is a client of httpx, or `None` for that of Rust.
             progress.is_gated = isinstance(chosen, tuple) and chosen[0] is not None
         return chosen
 
-    messages.transport_handler = transport_handler
     transport.sends_through_python = lambda *_, **__: True
     return True
 
@@ -121,18 +120,15 @@ def _wrap_runtime(runtime: Any, catalog: Any, gated: frozenset[str]) -> None:
 
 def _stop_ungated_requests() -> None:
     callbacks: Any = importlib.import_module(f"{_BRIDGE}.host.callbacks_legacy_python")
-    inner = callbacks.pre_call
 
-    @wraps(inner)
+    @wrapping(callbacks, "pre_call")
     def pre_call(*arguments: Any, **keywords: Any) -> Any:
         progress = _progress.get() or _Progress()
         if not progress.is_gated:
             refuse("a request that LiteLLM sends from Rust", OTHER_VERSION)
         details = keywords.get("additional_args", arguments[-1] if arguments else None)
         progress.is_announced, progress.url = True, details.get("api_base") if isinstance(details, Mapping) else None
-        return inner(*arguments, **keywords)
-
-    callbacks.pre_call = pre_call
+        return pre_call.__wrapped__(*arguments, **keywords)
 
 
 @contextmanager
@@ -195,13 +191,8 @@ class _NativeCall:
             request.url = httpx.URL(str(progress.url))
         result = self.result
         usage = result.get("usage") if isinstance(result, Mapping) else getattr(result, "usage_info", None)
-        names = {name: _text_of(result, name) for name in ("model", "service_tier")}
+        names = {name: it for name in ("model", "service_tier") if isinstance(it := member(result, name), str)}
         return httpx.Response(200, content=json.dumps({"usage": as_sent(usage), **names}))
-
-
-def _text_of(result: object, name: str) -> str | None:
-    value = result.get(name) if isinstance(result, Mapping) else getattr(result, name, None)
-    return value if isinstance(value, str) else None
 
 
 def _response_behind(error: BaseException) -> httpx.Response | None:

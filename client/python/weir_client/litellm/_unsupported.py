@@ -4,12 +4,13 @@ import importlib.metadata
 import os
 import re
 from collections.abc import Callable, Iterable, Mapping
+from functools import wraps
 from typing import Any
 
 from ..errors import Invalid
 from ._caller import current_or_own
+from ._deployment import warn_once
 from ._limits import LITELLM_NEWEST
-from ._options import warn_once
 from ._refusal import MARK, Refusal, as_error
 
 _NEWEST = ".".join(map(str, LITELLM_NEWEST))
@@ -22,6 +23,16 @@ _OTHER_SDKS = {("aembedding", "sagemaker"), ("atranscription", "nvidia_riva")}
 
 class Unsupported(Exception):
     """From a function that wraps LiteLLM. It says which calls cannot be gated."""
+
+
+def wrapping(owner: object, name: str) -> Callable[[Callable[..., Any]], Any]:
+    """Puts the decorated function in place of an attribute, which it can call as its `__wrapped__`."""
+
+    def replace(function: Callable[..., Any]) -> Any:
+        setattr(owner, name, wraps(getattr(owner, name))(function))
+        return function
+
+    return replace
 
 
 def check_start(installers: Iterable[Callable[[], None]], *, passes: bool) -> None:

@@ -8,7 +8,7 @@ from .._upstream import granted_upstream
 from . import _exit as _exit
 from ._activity import price, settle
 from ._gate import Gate
-from ._gated import gated
 from ._plugin import WeirPlugin
+from ._workflow import gated
 
 __all__ = ["Gate", "WeirPlugin", "gated", "granted_upstream", "price", "settle", "usage_of"]
