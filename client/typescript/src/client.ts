@@ -1,23 +1,21 @@
 /** The client that programs use. */
 
+import { checked, checkLabels, type Call, type Deferred } from "./call/index.js";
 import { Attempt, type Terms } from "./call/attempt.js";
 import { endingOfError } from "./call/failure.js";
 import { Grant } from "./call/grant.js";
-import { readHandle } from "./call/handle.js";
-import { checked, checkLabels, type Call, type Deferred } from "./call/index.js";
 import { Parts } from "./call/parts.js";
 import { endingOf, release, warnOfUnused, type Released, type Result } from "./call/release.js";
 import { Running } from "./call/running.js";
-import { readTicket } from "./call/ticket.js";
+import { readHandle, readTicket } from "./call/ticket.js";
 import type { Stats } from "./context.js";
 import { ClosedError, invalid, WeirError } from "./errors.js";
 import { gatedFetch, grantedFetch, type FetchOptions } from "./fetch/index.js";
 import { CORRECTS_FOR_MS, DURATION_MAX_MS, FLUSH_MS, RETRY_MAX_MS, TIMER_MAX_MS, UNGATED_AFTER_MS } from "./limits.js";
 import { settingsOf, type Options } from "./options.js";
 import { quotaOf, type Quota } from "./quota.js";
-import { hasStatus } from "./transport/outbox.js";
-import * as check from "./util/check.js";
 import type { Json } from "./util/index.js";
+import * as check from "./util/check.js";
 import { onAbort } from "./util/time.js";
 
 export interface AdmitOptions {
@@ -89,7 +87,7 @@ export class Weir implements AsyncDisposable {
     const { outbox, unanswered } = this.parts;
     const cancels = asked.map(async (it) => {
       unanswered.delete(it.attempt);
-      const request = { path: "/v1/cancel", body: { target, tenant, id, ...it }, isAnswer: hasStatus };
+      const request = { path: "/v1/cancel", body: { target, tenant, id, ...it } };
       const answer = await outbox.track(outbox.deliver(request));
       if (answer instanceof WeirError) throw answer;
       return answer.status === "place_dropped" || answer.status === "grant_refunded";
@@ -106,22 +104,25 @@ export class Weir implements AsyncDisposable {
    */
   async release(handle: string, result: Result = {}): Promise<Released> {
     const [held, ending] = [readHandle("handle", handle), endingOf(result)];
-    const { outbox, outages, context } = this.parts;
-    if (typeof held !== "string") {
-      if (Date.now() - held.sentAt >= CORRECTS_FOR_MS - RETRY_MAX_MS) {
-        context.warn("too late", "a release has changed nothing, because its call is 48 hours old");
-        return { status: "expired" };
-      }
-      // An older cluster takes one report of a call, and would charge this one as another call.
-      if (await outbox.track(outbox.isBeforeLevel5(held.call.target))) return { status: "already" };
-      warnOfUnused(this.parts, result);
+    const { outbox, outages, context, nodes } = this.parts;
+    const isUngated = typeof held !== "string";
+    if (isUngated && Date.now() - held.sentAt >= CORRECTS_FOR_MS - RETRY_MAX_MS) {
+      context.warn("too late", "a release has changed nothing, because its call is 48 hours old");
+      return { status: "expired" };
+    }
+    // For an ungated call it asks again, since the cluster may have been upgraded.
+    if (isUngated ? !nodes.level.isAtLeast5 : ending.response && !nodes.level.isKnown) {
+      // A grant does not show its target. Any name will do, since the level is that of the whole cluster.
+      const unanswered = await outbox.track(outbox.learnLevel(isUngated ? held.call.target : "default"));
+      if (unanswered) throw unanswered;
+    }
+    // An older cluster takes one report of a call, and would charge this one as another call.
+    if (isUngated && nodes.level.isKnown && !nodes.level.isAtLeast5) return { status: "already" };
+    warnOfUnused(this.parts, result);
+    if (isUngated) {
       outages.reports.correct(held, ending);
       return { status: "ungated" };
     }
-    // A grant does not show its target. Any name will do, since the level is that of the whole cluster.
-    const unanswered = ending.response && (await outbox.track(outbox.learnLevel("default")));
-    if (unanswered) throw unanswered;
-    warnOfUnused(this.parts, result);
     const released = await outbox.track(release(this.parts, { grant: held }, ending));
     if (released.error) throw released.error;
     if (released.status === "expired" || released.status === "unknown") {

@@ -6,43 +6,31 @@ import { Recent } from "./util/index.js";
 import { now } from "./util/time.js";
 
 /** Counts since the client was created. */
-export interface Stats {
+export class Stats {
   /** Grants of the cluster that were handed out. */
-  admitted: number;
+  admitted = 0;
   /** Answers that deferred a call. */
-  deferred: number;
-  rejected: number;
+  deferred = 0;
+  rejected = 0;
   /** Grants that were discarded because they came too late. */
-  late: number;
+  late = 0;
   /** Requests that a node did not answer. */
-  unanswered: number;
-  outages: number;
+  unanswered = 0;
+  outages = 0;
   /** Calls that went out without a decision. */
-  ungated: number;
+  ungated = 0;
   /** Those of them that the cluster has since been told of. */
-  reported: number;
+  reported = 0;
   /** Those of them that will never be charged. */
-  reportsDropped: number;
-  released: number;
+  reportsDropped = 0;
+  released = 0;
   /** Releases that no node took. Their estimates stay charged. */
-  releasesDropped: number;
+  releasesDropped = 0;
 }
 
 export class Context {
   readonly settings: Settings;
-  readonly stats: Stats = {
-    admitted: 0,
-    deferred: 0,
-    rejected: 0,
-    late: 0,
-    unanswered: 0,
-    outages: 0,
-    ungated: 0,
-    reported: 0,
-    reportsDropped: 0,
-    released: 0,
-    releasesDropped: 0,
-  };
+  readonly stats = new Stats();
   isStopped = false;
   readonly #warnedAt = new Recent<number>(256);
   readonly #mistakes = new Set<string>();

@@ -1,17 +1,9 @@
 /** The errors of the client. A deferral is an answer, and an abort throws the signal's reason. */
 
 /** What an error may say beside its reason. */
-export interface Details {
-  readonly field?: string | undefined;
-  readonly limit?: string | undefined;
-  readonly retryInMs?: number | undefined;
-  readonly fullCause?: string | undefined;
-  readonly spent?: boolean | undefined;
-  readonly refuseWith?: number | undefined;
-  readonly credit?: boolean | undefined;
-  readonly restored?: boolean | undefined;
-  readonly cause?: unknown;
-}
+export type Details = {
+  readonly [K in Exclude<keyof WeirError, "name" | "message" | "stack" | "reason">]?: WeirError[K] | undefined;
+};
 
 /** The base of all errors of the client. */
 export class WeirError extends Error {

@@ -13,7 +13,6 @@ import type { Ungated } from "../outage/index.js";
 import { isSame } from "../outage/target.js";
 import { remainingOf, type Remaining } from "../quota.js";
 import { backoff } from "../transport/index.js";
-import { hasStatus } from "../transport/outbox.js";
 import type { AskTurn } from "../transport/pacer.js";
 import { isMissed, type Reply } from "../transport/reply.js";
 import { numberOf, objectOf, textOf, type Json } from "../util/index.js";
@@ -133,7 +132,7 @@ export class Attempt {
     const [{ outbox }, { target, tenant, id }] = [this.#parts, this.call];
     if (outbox.isFull()) return;
     for (const asked of attempts) {
-      const request = { path: "/v1/cancel", body: { target, tenant, id, ...asked }, isAnswer: hasStatus };
+      const request = { path: "/v1/cancel", body: { target, tenant, id, ...asked } };
       void outbox.track(outbox.deliver(request, { isBackground: true }));
     }
   }
@@ -284,7 +283,7 @@ export class Attempt {
 
   #refund(grant: string): void {
     const [{ outbox }, body] = [this.#parts, { grant, outcome: "not_sent" }];
-    void outbox.track(outbox.deliver({ path: "/v1/release", body, isAnswer: hasStatus }));
+    void outbox.track(outbox.deliver({ path: "/v1/release", body }));
   }
 
   #deferred(wait: Wait): Deferred {

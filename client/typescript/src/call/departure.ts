@@ -3,7 +3,7 @@
  * to connect, and again to write. On a busy loop that takes far longer than the node's answer.
  */
 
-import { SEND_SPREAD_USUAL_MS, WINDOW_MIN_MS } from "../limits.js";
+import { SEND_SPREAD_USUAL_MS, WINDOW_MAX_MS, WINDOW_MIN_MS, WINDOW_SAMPLES } from "../limits.js";
 import { after } from "../util/time.js";
 import type { Granted } from "./attempt.js";
 import type { Parts } from "./parts.js";
@@ -45,5 +45,20 @@ export class Departure {
       const fault = `the event loop was busy for ${Math.round(turnsMs)} ms after a grant, which may have delayed its call`;
       this.#parts.context.warn("blocked", `${fault}; the cap holds only if the policy's send_spread covers that`);
     }
+  }
+}
+
+/** How much time to ask for between a node's answer and the sending of the call. */
+export class ReplyWindow {
+  readonly #latesMs: number[] = [];
+
+  note(lateMs: number): void {
+    if (this.#latesMs.push(lateMs) > WINDOW_SAMPLES) this.#latesMs.shift();
+  }
+
+  /** The slowest answer is ignored: replacing a rare late grant costs less than a long window for all. */
+  get ms(): number {
+    const usualMs = this.#latesMs.toSorted((a, b) => b - a)[1] ?? 0;
+    return Math.min(Math.max(2 * usualMs, WINDOW_MIN_MS), WINDOW_MAX_MS);
   }
 }

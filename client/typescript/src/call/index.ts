@@ -1,8 +1,7 @@
 /**
  * One call. It is checked here, and an `attempt` asks for it until it has the terms of a `grant` or gives the caller a
- * `ticket`. `trail` numbers its requests, `release` says how it ended, and `window` learns how long answers take.
- * `departure` measures how late it leaves the process.
- * With its `handle`, another process can release it. `routing` has what concerns upstreams, and `failure` reads errors.
+ * `ticket`. `trail` numbers its requests, `departure` measures how late it leaves the process, and `release` says how
+ * it ended. `routing` has what concerns upstreams, and `failure` reads errors.
  */
 
 import { invalid } from "../errors.js";

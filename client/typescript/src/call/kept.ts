@@ -15,10 +15,9 @@ import {
   REPEATS_MAX,
   RETRY_MAX_MS,
 } from "../limits.js";
-import { forReport } from "../outage/reported.js";
 import { obviousVerdict } from "../provider/obvious.js";
+import { forReport } from "../provider/response.js";
 import type { Nodes } from "../transport/index.js";
-import { hasStatus } from "../transport/outbox.js";
 import { byteLength, textsOf, type Json } from "../util/index.js";
 import { after, jittered, now } from "../util/time.js";
 import type { Ending } from "./release.js";
@@ -157,7 +156,7 @@ export class KeptReleases {
 
   async #send(queue: Queue, release: Kept): Promise<boolean> {
     const signal = this.#context.stopping;
-    const request = { path: "/v1/release", body: bodyOf(release), isAnswer: hasStatus, closesAtTimeout: true, signal };
+    const request = { path: "/v1/release", body: bodyOf(release), closesAtTimeout: true, signal };
     // It throws only when the client is closed.
     const reply = await this.#nodes.send(request).catch(() => undefined);
     if (reply?.kind === "success") {

@@ -10,7 +10,7 @@ import { Pacer } from "../transport/pacer.js";
 import { Recent } from "../util/index.js";
 import { KeptReleases } from "./kept.js";
 import type { Asked } from "./trail.js";
-import { ReplyWindow } from "./window.js";
+import { ReplyWindow } from "./departure.js";
 
 export class Parts {
   readonly context: Context;

@@ -4,7 +4,6 @@ import { WeirError } from "../errors.js";
 import { EXTEND_EVERY_MS, RETRY_MAX_MS } from "../limits.js";
 import { obviousVerdict } from "../provider/obvious.js";
 import { LEFT } from "../provider/response.js";
-import { hasStatus } from "../transport/outbox.js";
 import { after } from "../util/time.js";
 import type { Attempt, Granted, Terms } from "./attempt.js";
 import { Departure } from "./departure.js";
@@ -130,7 +129,7 @@ export class Running {
 
   async #extend(terms: Granted, lateMs: number | undefined): Promise<void> {
     const { outbox, context } = this.#parts;
-    const request = { path: "/v1/extend", body: { grant: terms.grant, sent_late_ms: lateMs }, isAnswer: hasStatus };
+    const request = { path: "/v1/extend", body: { grant: terms.grant, sent_late_ms: lateMs } };
     const forMs = Math.min(terms.extendEveryMs ?? Infinity, RETRY_MAX_MS);
     const answer = await outbox.deliver(request, { forMs, isBackground: true });
     if (!this.#stopBeat || this.terms !== terms) return;

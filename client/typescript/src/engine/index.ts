@@ -4,16 +4,15 @@
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
+import { checked, type Call, type Units } from "../call/index.js";
 import { endingOfError } from "../call/failure.js";
 import type { Grant } from "../call/grant.js";
-import { checked, type Call, type Units } from "../call/index.js";
 import { endingOf, type Ending, type Verdict } from "../call/release.js";
 import { hasOther, ROUTING_FIELDS } from "../call/routing.js";
 import { Weir } from "../client.js";
 import { invalid, InvalidError, WeirError } from "../errors.js";
-import { ownRefusalOf } from "../fetch/refusal.js";
-import { slots } from "../fetch/slot.js";
-import { layersOf } from "../fetch/wrapped.js";
+import { slots } from "../fetch/index.js";
+import { layersOf, ownRefusalOf } from "../fetch/refusal.js";
 import {
   DURATION_MAX_MS,
   OUTAGE_MAX_MS,
@@ -26,8 +25,8 @@ import {
 } from "../limits.js";
 import { obviousVerdict } from "../provider/obvious.js";
 import { MISSING, responseOfAnswer } from "../provider/response.js";
-import * as check from "../util/check.js";
 import { Recent } from "../util/index.js";
+import * as check from "../util/check.js";
 import { within } from "../util/time.js";
 import { TaskSlot, type Sleep, type Task } from "./task-slot.js";
 

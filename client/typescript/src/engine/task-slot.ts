@@ -6,7 +6,7 @@ import { checked, type Call, type Checked, type Deferred } from "../call/index.j
 import { readTicket } from "../call/ticket.js";
 import type { Weir } from "../client.js";
 import { ClosedError, RejectedError, UnavailableError, WeirError } from "../errors.js";
-import type { Slot } from "../fetch/slot.js";
+import type { Slot } from "../fetch/index.js";
 import { QUEUE_FULL_PAUSE_MS, RETURN_EARLY_MS, SLEEP_MIN_MS, TASK_PAUSE_MS, THROTTLES_MAX } from "../limits.js";
 import { abortable, jittered, now } from "../util/time.js";
 

@@ -29,6 +29,8 @@ export interface Reading {
   readonly context: Context;
 }
 
+type Ended = { readonly response: ProviderResponse; readonly released: Promise<Released> };
+
 const BACKGROUND =
   "a call has started a batch or other background work, whose use is not billed until you report it: keep " +
   "handleOf(response), and within 48 hours call weir.release(handle, { usage, model, serviceTier })";
@@ -46,16 +48,11 @@ export class Body {
   readonly #startsWork: boolean;
   readonly #url: URL;
   #stopListening: (() => void) | undefined;
-  #ended: { readonly response: ProviderResponse; readonly released: Promise<Released> } | undefined;
+  #ended: Ended | undefined;
 
   constructor(response: Response, grant: Grant, { request, answers, context }: Reading, sentAt: number) {
-    [this.#context, this.#url] = [context, request.url];
-    [this.#original, this.#grant, this.status, this.#headersAfterMs] = [
-      response,
-      grant,
-      response.status,
-      now() - sentAt,
-    ];
+    [this.#original, this.#grant, this.#context, this.#url] = [response, grant, context, request.url];
+    [this.status, this.#headersAfterMs] = [response.status, now() - sentAt];
     // The usage or the error in a stored answer is that of another call.
     const isRead = this.status >= 400 || (request.method !== "GET" && !isAboutStoredAnswer(request.url.pathname));
     this.#scanner = isRead ? new Scanner(this.status, answers) : undefined;
@@ -122,10 +119,7 @@ export class Body {
     }
   }
 
-  #end(
-    isComplete: boolean,
-    isBroken = false,
-  ): { readonly response: ProviderResponse; readonly released: Promise<Released> } {
+  #end(isComplete: boolean, isBroken = false): Ended {
     if (this.#ended) return this.#ended;
     this.#stopListening?.();
     const found = this.#scanner?.finish(isComplete);

@@ -1,13 +1,12 @@
 /**
- * The gated `fetch`. `request` turns a request into a call, which queues here, or waits in the `slot` of an engine's
- * task. `wait` says for how long. `body` releases the grant when the response ends. A call that Weir does not admit
- * gets a `refusal`, which can be found again when it is `wrapped`. `ahead` reads the start of a form that is a stream.
- * `write` checks the grant once more at the socket. The `fetch` for a grant only sends and releases.
+ * The gated `fetch`. `request` turns a request into a call, which queues here, or waits in the `Slot` of an engine's
+ * task. `wait` says for how long, and `write` checks the grant once more at the socket. `body` releases the grant when the
+ * response ends. A call that Weir does not admit gets a `refusal`. The `fetch` for a grant only sends and releases.
  */
 
+import type { Call } from "../call/index.js";
 import { isUnanswered, unsentOf } from "../call/failure.js";
 import type { Grant } from "../call/grant.js";
-import type { Call } from "../call/index.js";
 import type { Weir } from "../client.js";
 import type { Context } from "../context.js";
 import { RejectedError, WeirError } from "../errors.js";
@@ -24,12 +23,21 @@ import { MISSING } from "../provider/response.js";
 import { abortable, jittered, now, sleep } from "../util/time.js";
 import { Body, type Reading } from "./body.js";
 import { refusal } from "./refusal.js";
-import { callOf, checkOptions, seen, urlOf, type FetchOptions } from "./request.js";
-import { slots } from "./slot.js";
+import { callOf, checkOptions, seen, urlOf, type FetchOptions, type Seen } from "./request.js";
 import { Timeouts } from "./wait.js";
 import { checked, wasStopped } from "./write.js";
 
 export type { FetchFields, FetchOptions, SeenRequest } from "./request.js";
+
+/** How a gated `fetch` finds the task that it runs in. Engines fill this in, since that takes a module of Node. */
+export interface Slot {
+  /** As `Weir.admit`, but throws an error with the reason `deferred` if the task is to sleep instead. */
+  admit(weir: Weir, call: Call, signal: AbortSignal | undefined): Promise<Grant>;
+  /** Notes that the provider did not serve the last call. True if the task sleeps out the pause. */
+  sleepsAfterThrottle(pauseMs: number): boolean;
+}
+
+export const slots: { current: () => Slot | undefined } = { current: () => undefined };
 
 /** No provider is behind other schemes. SDKs fetch `data:,` before their first upload. */
 const isHttp = ({ protocol }: URL): boolean => protocol === "http:" || protocol === "https:";
@@ -40,12 +48,12 @@ export function grantedFetch(context: Context, grant: Grant, inner: typeof fetch
     const url = urlOf(input);
     if (!isHttp(url)) return inner(input, init);
     grant.beginRequest();
-    const request = await seen(url, input, init).catch((error: unknown) => {
+    const request = await seen(url, input, init, inner).catch((error: unknown) => {
       grant.notSent();
       throw error;
     });
     const { answers } = estimate(url.host, url.pathname + url.search, request.form ?? request.body, request.method);
-    const body = await sent(grant, { request, answers, context }, () => inner(input, request.init));
+    const body = await sent(grant, { request, answers, context });
     if (body.status >= 400) await abortable(body.readError(), request.signal);
     return body.response(body.status >= 400);
   };
@@ -59,14 +67,14 @@ export function gatedFetch(weir: Weir, given: FetchOptions): typeof fetch {
     const began = now();
     const url = urlOf(input);
     if (!isHttp(url)) return inner(input, init);
-    const request = await seen(url, input, init);
+    const request = await seen(url, input, init, inner);
     let isEstimated = false;
     try {
       const found = callOf(request, options);
       isEstimated = found.isEstimated;
       const [{ call }, reading] = [found, { request, answers: found.answers, context: weir.parts.context }];
       const deadlineAt = (): number => began + timeouts.waitMs(request, call.deadlineMs);
-      const response = exchange(weir, call, reading, deadlineAt, () => inner(input, request.init));
+      const response = exchange(weir, call, reading, deadlineAt);
       return await (call.deadlineMs === undefined ? response.finally(() => timeouts.ended(request, began)) : response);
     } catch (error) {
       if (error instanceof WeirError && error !== request.signal?.reason)
@@ -76,13 +84,7 @@ export function gatedFetch(weir: Weir, given: FetchOptions): typeof fetch {
   };
 }
 
-async function exchange(
-  weir: Weir,
-  call: Call,
-  reading: Reading,
-  deadlineAt: () => number,
-  send: () => Promise<Response>,
-): Promise<Response> {
+async function exchange(weir: Weir, call: Call, reading: Reading, deadlineAt: () => number): Promise<Response> {
   const { request } = reading;
   const [{ signal }, slot] = [request, slots.current()];
   const leftMs = (): number | undefined => (deadlineAt() < Infinity ? Math.max(deadlineAt() - now(), 0) : undefined);
@@ -90,7 +92,7 @@ async function exchange(
   for (let resends = 0; ; resends++) {
     let body: Body;
     try {
-      body = await sentInTime(await admitted(weir, call, signal, leftMs), reading, send);
+      body = await sentInTime(await admitted(weir, call, request, leftMs), reading);
     } catch (error) {
       if (throttled && error instanceof WeirError) return throttled.response(true);
       throw error;
@@ -110,12 +112,7 @@ async function exchange(
 }
 
 /** Asks again while only the reservations of running calls are in the way, since most end for far less. */
-async function admitted(
-  weir: Weir,
-  call: Call,
-  signal: AbortSignal | undefined,
-  leftMs: () => number | undefined,
-): Promise<Grant> {
+async function admitted(weir: Weir, call: Call, { signal }: Seen, leftMs: () => number | undefined): Promise<Grant> {
   const [slot, began] = [slots.current(), now()];
   for (let refused: RejectedError | undefined; ;) {
     const timed = { ...call, deadlineMs: leftMs() };
@@ -141,12 +138,12 @@ async function admitted(
 }
 
 /** Renews a grant that is late at the write. Throws as `Weir.admit` does if that fails. */
-async function sentInTime(grant: Grant, reading: Reading, send: () => Promise<Response>): Promise<Body> {
+async function sentInTime(grant: Grant, reading: Reading): Promise<Body> {
   const { request, context } = reading;
   // A stream cannot be sent again.
   for (let lates = 0; request.isRepeatable && lates < LATE_IN_A_ROW_MAX; lates++) {
     try {
-      return await sent(grant, reading, () => checked(request.url, () => grant.mayWrite(), send));
+      return await sent(grant, reading, () => checked(request.url, () => grant.mayWrite(), request.send));
     } catch (error) {
       if (!wasStopped(error)) throw error;
       await grant.renew({ signal: request.signal });
@@ -157,10 +154,10 @@ async function sentInTime(grant: Grant, reading: Reading, send: () => Promise<Re
     const fault = `connecting to ${request.url.host} outlasts every reply window, so a call is sent late`;
     context.warn("connect", `${fault}; the cap holds only if the policy's send_spread covers that`);
   }
-  return sent(grant, reading, send);
+  return sent(grant, reading);
 }
 
-async function sent(grant: Grant, reading: Reading, send: () => Promise<Response>): Promise<Body> {
+async function sent(grant: Grant, reading: Reading, send = reading.request.send): Promise<Body> {
   const { request } = reading;
   if (request.signal?.aborted) grant.notSent();
   request.signal?.throwIfAborted();

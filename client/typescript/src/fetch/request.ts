@@ -1,12 +1,12 @@
 /** The options of a gated `fetch`, and the call that they make of a request. */
 
 import { checkLabels, type Call, type Units } from "../call/index.js";
-import { DURATION_MAX_MS, LABELS_MAX } from "../limits.js";
-import { takesMedia } from "../provider/endpoint.js";
+import { DURATION_MAX_MS, FORM_AHEAD_BYTES_MAX, FORM_AHEAD_MS, LABELS_MAX } from "../limits.js";
 import { estimate } from "../provider/index.js";
-import * as check from "../util/check.js";
+import { takesMedia } from "../provider/endpoint.js";
 import { own, utf8 } from "../util/index.js";
-import { readAhead } from "./ahead.js";
+import * as check from "../util/check.js";
+import { abortable, now, within } from "../util/time.js";
 
 /** What a function that computes a cost gets to see. */
 export interface SeenRequest {
@@ -43,8 +43,8 @@ export interface Seen extends SeenRequest {
   readonly isRepeatable: boolean;
   /** A form that `body` lacks, or the start of one. */
   readonly form: FormData | Uint8Array | undefined;
-  /** For the inner `fetch`. */
-  readonly init: RequestInit | undefined;
+  /** Sends it with the inner `fetch`. */
+  readonly send: () => Promise<Response>;
 }
 
 const FIELDS = ["tenant", "priority", "deadlineMs", "labels", "cost", "costMax"];
@@ -69,7 +69,7 @@ export function urlOf(input: Input): URL {
   return new URL(isRequest(input) ? input.url : input, (globalThis as { location?: { href: string } }).location?.href);
 }
 
-export async function seen(url: URL, input: Input, given: RequestInit | undefined): Promise<Seen> {
+export async function seen(url: URL, input: Input, given: RequestInit | undefined, inner: typeof fetch): Promise<Seen> {
   const request = isRequest(input) ? input : undefined;
   const headers = new Headers(given?.headers ?? request?.headers);
   const type = headers.get("content-type") ?? "";
@@ -86,7 +86,7 @@ export async function seen(url: URL, input: Input, given: RequestInit | undefine
   }
   return {
     method: (init?.method ?? request?.method ?? "GET").toUpperCase(),
-    ...{ url, headers, init, signal, body: start ? new Uint8Array() : bytesOf(body) },
+    ...{ url, headers, send: () => inner(input, init), signal, body: start ? new Uint8Array() : bytesOf(body) },
     form: start ?? (Object.prototype.toString.call(body) === "[object FormData]" ? (body as FormData) : undefined),
     isRepeatable: !isStream(body),
   };
@@ -129,4 +129,48 @@ export function callOf(request: Seen, options: FetchOptions): { call: Call; isEs
     deadlineMs: check.optional("deadlineMs", inner.deadlineMs ?? options.deadlineMs, check.range(0, DURATION_MAX_MS)),
   };
   return { call, isEstimated: !cost, answers: found.answers };
+}
+
+/**
+ * Reads the start of a form that is a stream, as OpenAI's SDK makes of a streamed file, to find its model. What takes the
+ * place of the body is its bytes if they have all come, or else a stream. Throws what the body throws, or the signal's reason.
+ */
+async function readAhead(
+  body: unknown,
+  signal: AbortSignal | undefined,
+): Promise<{ start: Uint8Array; body: unknown }> {
+  // A response turns every kind of body that `fetch` takes into a stream of bytes.
+  const reader = (new Response(body as Blob).body as ReadableStream<Uint8Array>).getReader();
+  const [chunks, until] = [[] as Uint8Array[], now() + FORM_AHEAD_MS];
+  let next = reader.read();
+  for (let bytes = 0; bytes < FORM_AHEAD_BYTES_MAX && now() < until; next = reader.read()) {
+    const read = await abortable(within(until - now(), next), signal);
+    if (!read) break;
+    if (read.done) {
+      const whole = joined(chunks);
+      return { start: whole, body: whole };
+    }
+    chunks.push(read.value);
+    bytes += read.value.length;
+  }
+  // An error of the read that is under way reaches whoever pulls it, and the call may never be sent.
+  next.catch(() => undefined);
+  const start = joined(chunks);
+  const unread = [...(start.length > 0 ? [{ done: false as const, value: start }] : []), next];
+  const pull = async (controller: ReadableStreamDefaultController<Uint8Array>): Promise<void> => {
+    const read = await (unread.shift() ?? reader.read());
+    if (read.done) controller.close();
+    else controller.enqueue(read.value);
+  };
+  return { start, body: new ReadableStream({ pull, cancel: (why) => reader.cancel(why) }, { highWaterMark: 0 }) };
+}
+
+function joined(chunks: Uint8Array[]): Uint8Array {
+  const bytes = new Uint8Array(chunks.reduce((sum, it) => sum + it.length, 0));
+  let at = 0;
+  for (const chunk of chunks.splice(0)) {
+    bytes.set(chunk, at);
+    at += chunk.length;
+  }
+  return bytes;
 }

@@ -18,15 +18,10 @@ interface Message {
   readonly socket: { readonly alpnProtocol?: unknown; destroy(error: Error): void };
 }
 
-/** What is used of Node's `AsyncLocalStorage`. */
-interface Checks {
-  run<T>(check: Check, action: () => T): T;
-}
-
 /** `null` in a runtime without these channels. */
-let checks: Checks | null | undefined;
+let checks: ReturnType<typeof subscribed> | undefined;
 
-function subscribed(): Checks | null {
+function subscribed() {
   const { process } = globalThis as { process?: Partial<NodeJS.Process> };
   if (!process?.versions?.undici || !process.getBuiltinModule) return null;
   const channels = process.getBuiltinModule("node:diagnostics_channel");

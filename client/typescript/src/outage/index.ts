@@ -1,12 +1,12 @@
 /**
  * What happens while no node answers. A `Breaker` for each target tells silence from an outage, by what its `Prober`
  * learns of the quorum. In an outage, `Spent` holds the calls that our own limits held, and the mode decides the others:
- * in the local mode by `LocalShare`, which needs the `Policies`. `Reports` charges afterwards what went out,
- * each as a `ReportedCall`. A routed call gets its upstream by a `draw`, which needs the policies too.
+ * in the local mode by `LocalShare`, which needs the `Policies`. `Reports` charges afterwards what went out.
+ * A routed call gets its upstream by a `draw`, which needs the policies too.
  */
 
 import type { Wait } from "../call/attempt.js";
-import type { UngatedCall } from "../call/handle.js";
+import type { UngatedCall } from "../call/ticket.js";
 import { upperBounds, type Named } from "../call/index.js";
 import type { Parts } from "../call/parts.js";
 import type { Ending } from "../call/release.js";

@@ -12,7 +12,6 @@ import {
   STALL_MS,
 } from "../limits.js";
 import type { NodeRequest } from "../transport/index.js";
-import { hasStatus } from "../transport/outbox.js";
 import { isMissed, type Reply } from "../transport/reply.js";
 import { numberOf } from "../util/index.js";
 import { jittered, now, sleep } from "../util/time.js";
@@ -134,7 +133,7 @@ export class Prober {
     }
     // A node of release 1.0 has no liveness probe. Cancelling a call that never was changes nothing, and takes a leader.
     const body = { ...this.#call, id: crypto.randomUUID(), attempt: "probe" };
-    const request = { path: "/v1/cancel", body, isAnswer: hasStatus, closesAtTimeout };
+    const request = { path: "/v1/cancel", body, closesAtTimeout };
     const cancel = await this.#parts.nodes.probe(url, request, until - now());
     return [url, isMissed(cancel) ? { kind: "nothing", error: cancel.error } : { kind: "answer" }];
   }

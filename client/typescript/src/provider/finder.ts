@@ -12,9 +12,17 @@ import { emptyObject, Excerpt } from "./excerpt.js";
 import { unescaped, type Sink, type Token } from "./lexer.js";
 import { hasNoNewText, placeOf, TextSize, type Container, type Place } from "./output.js";
 import { isWord, namesTier, tierIn } from "./redact.js";
-import { addExtra, countsAnything, INVOCATION_METRICS, isExtra, mayHoldUsage, merge, usageIn } from "./usage.js";
-import { Choices } from "./usage/choices.js";
-import { Searches } from "./usage/searches.js";
+import {
+  addExtra,
+  Choices,
+  countsAnything,
+  INVOCATION_METRICS,
+  isExtra,
+  mayHoldUsage,
+  merge,
+  Searches,
+  usageIn,
+} from "./usage.js";
 
 const FIRST_EVENTS = ["message_start", "response.created"];
 const LAST_EVENTS =

@@ -1,7 +1,7 @@
 /** Cuts AWS's binary event stream (`application/vnd.amazon.eventstream`) into the JSON of its messages. */
 
 import { FRAME_BYTES_MAX } from "../limits.js";
-import { objectOf, parsed, textOf } from "../util/index.js";
+import { fromBase64, objectOf, parsed, textOf } from "../util/index.js";
 
 /** A message begins with its length, the length of its headers, and a checksum of both. */
 const PRELUDE_BYTES = 12;
@@ -66,11 +66,13 @@ export class Frames {
     const headers = textHeadersOf(this.#buffer.subarray(PRELUDE_BYTES, payloadAt));
     const payload = decoder.decode(this.#buffer.subarray(payloadAt, length - CHECKSUM_BYTES));
     const type = headers.get(":exception-type") ?? headers.get(":error-code");
+    const { bytes, message } = objectOf(parsed(payload));
     if (type === undefined) {
-      this.#take(unwrapped(payload), headers.get(":event-type") ?? "");
+      // Bedrock's `invoke-with-response-stream` has each of the model's own events in base64.
+      const event = typeof bytes === "string" ? fromBase64(bytes) : undefined;
+      this.#take(event ?? payload, headers.get(":event-type") ?? "");
     } else {
-      const message = textOf(objectOf(parsed(payload)).message) ?? headers.get(":error-message");
-      this.#take(JSON.stringify({ type, message }), undefined);
+      this.#take(JSON.stringify({ type, message: textOf(message) ?? headers.get(":error-message") }), undefined);
     }
   }
 }
@@ -87,17 +89,6 @@ function textHeadersOf(bytes: Uint8Array): Map<string, string> {
     at = end;
   }
   return headers;
-}
-
-/** Bedrock's `invoke-with-response-stream` has each of the model's own events in base64. */
-function unwrapped(payload: string): string {
-  const base64 = textOf(objectOf(parsed(payload)).bytes);
-  try {
-    return base64 === undefined ? payload : decoder.decode(Uint8Array.from(atob(base64), (it) => it.charCodeAt(0)));
-  } catch {
-    // The field is no base64, so it wraps nothing.
-    return payload;
-  }
 }
 
 function crc32(bytes: Uint8Array): number {

@@ -1,7 +1,7 @@
 /**
  * What Weir needs to know of an HTTP call to a provider. The rules are those of the Rust client, whose cases the tests share.
  *
- * This file estimates a request, by its URL (`endpoint`) and its body (`request-body`, `form`). `response` filters the
+ * This file estimates a request, by its URL (`endpoint`) and its body (`request-body`). `response` filters the
  * headers and feeds `scanner`, which finds the JSON in a body, with `frames` for AWS. `lexer` cuts that into tokens, from
  * which `finder` picks `usage`, `output` and errors; `excerpt` and `redact` decide what is kept of them. `obvious` gives a
  * verdict when no node answers, and reads usage for the reports to a cluster before feature level 5.
@@ -18,8 +18,7 @@ import {
   takesMedia,
   workOf,
 } from "./endpoint.js";
-import { readForm } from "./form.js";
-import { readBody, type RequestBody } from "./request-body.js";
+import { readBody, readForm, type RequestBody } from "./request-body.js";
 
 export interface Estimate {
   readonly labels: { readonly provider: string | undefined; readonly model: string | undefined };

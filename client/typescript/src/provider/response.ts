@@ -34,6 +34,13 @@ export function forOlderCluster(response: ProviderResponse): ProviderResponse {
   return { status, headers, headers_after_ms, error, partial, usage: usageText(usage) };
 }
 
+/** What headers say of limits is out of date when a report is sent. */
+export function forReport(response: ProviderResponse): ProviderResponse {
+  const counts = Object.entries(response.headers ?? {}).filter(([name]) => countsTokens(name));
+  const headers = counts.length > 0 ? Object.fromEntries(counts) : undefined;
+  return { ...response, headers, headers_after_ms: undefined };
+}
+
 /** What may reach Weir of a usage object, and whether it had to be cut. */
 export const foundInUsage = (usage: unknown): Found => scanned(200, { usage });
 

@@ -1,6 +1,6 @@
 /** Gathers the usage objects of a body into one, and makes that fit a node's bound. It interprets nothing. */
 
-import { EXTRAS_MAX, USAGE_BYTES_MAX, USAGE_FIELDS_MAX } from "../limits.js";
+import { CHOICES_MAX, EXTRAS_MAX, USAGE_BYTES_MAX, USAGE_FIELDS_MAX } from "../limits.js";
 import { byteLength, isObject, objectOf, type Json } from "../util/index.js";
 import type { Finder } from "./finder.js";
 
@@ -77,3 +77,80 @@ export function shrink(usage: Json, bytesMax: number): void {
 
 export const usageText = (usage: Json): string | undefined =>
   Object.keys(usage).length > 0 ? JSON.stringify(usage) : undefined;
+
+/** The alternative answers to one request, which Gemini calls candidates. A usage is final only when all have stopped. */
+export class Choices {
+  /** How many the request has asked for. One may stop before another has begun. */
+  expected = 1;
+  /** The index of the open choice. Gemini leaves out an index of 0. */
+  index = 0;
+  /** True if the open choice has said why it stopped. */
+  hasStopped = false;
+  /** For each index that has appeared, whether that choice has stopped. */
+  readonly #seen = new Map<number, boolean>();
+
+  /** Opens the part of a choice that one event has. */
+  open(): void {
+    [this.index, this.hasStopped] = [0, false];
+  }
+
+  close(): void {
+    if (this.#seen.size > CHOICES_MAX) return;
+    this.#seen.set(this.index, this.hasStopped || this.#seen.get(this.index) === true);
+  }
+
+  areSeveral(): boolean {
+    return this.#seen.size > 1;
+  }
+
+  /** True if a choice may still bring output. That is never so in a format without choices. */
+  mayGoOn(): boolean {
+    const count = this.#seen.size;
+    return count > CHOICES_MAX || (count > 0 && count < this.expected) || [...this.#seen.values()].includes(false);
+  }
+}
+
+/** The tools that have a fee. The type of a call's item is the name with `_call`. */
+const TOOLS = ["web_search", "file_search", "code_interpreter"];
+
+/** Counts the searches and runs of code in OpenAI's Responses API, which are billed but missing from its usage object. */
+export class Searches {
+  /** The calls of each tool in the open list of items. */
+  readonly #listed = new Map<string, number>();
+  /** The most that one list has had, since each repeats the earlier ones. */
+  readonly #most = new Map<string, number>();
+  /** The tool that the open item calls. */
+  #tool: string | undefined;
+  /** True if the open item's action is no search. Opening a page and finding text in it have no fee. */
+  #isFree = false;
+
+  open(role: string | undefined): void {
+    if (role === "output") this.#listed.clear();
+    if (role === "item") [this.#tool, this.#isFree] = [undefined, false];
+  }
+
+  /** Takes the field `type` of a container with this role. */
+  noteType(role: string | undefined, type: string, extras: Set<string>): void {
+    if (role === "item") this.#tool = TOOLS.find((it) => type === `${it}_call`);
+    if (role === "item" && !this.#tool && type.endsWith("_call") && type !== "function_call") addExtra(extras, type);
+    // A shell runs at the caller, unless it is in a container.
+    if (role === "environment" && type.startsWith("container")) addExtra(extras, "container");
+    if (role === "action") this.#isFree = type !== "search";
+  }
+
+  close(role: string | undefined): void {
+    const tool = role === "item" && !this.#isFree && this.#tool;
+    if (tool) this.#listed.set(tool, (this.#listed.get(tool) ?? 0) + 1);
+    if (role !== "output") return;
+    for (const [name, count] of this.#listed) this.#most.set(name, Math.max(this.#most.get(name) ?? 0, count));
+  }
+
+  /** Adds the calls of each tool to a usage object, unless that is empty or has a count of its own. */
+  addTo(usage: Json): void {
+    for (const [tool, count] of this.#most) {
+      const values = Object.values(usage);
+      const hasCount = values.some((it) => isObject(it) && (`${tool}_requests` in it || `${tool}_calls` in it));
+      if (values.length > 0 && !hasCount) merge(usage, { server_tool_use: { [`${tool}_requests`]: count } });
+    }
+  }
+}

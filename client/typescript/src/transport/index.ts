@@ -1,7 +1,6 @@
 /**
  * Requests to the cluster. `Nodes` sends one to the node that seems best, `reply` says what came of it, and `Outbox`
  * repeats those that must arrive. The `Pacer` holds asks back while the cluster is in trouble. Both wait for `Turns`.
- * `level` remembers which fields the cluster takes.
  */
 
 import type { Context } from "../context.js";
@@ -20,16 +19,15 @@ import {
 } from "../limits.js";
 import type { Json } from "../util/index.js";
 import { after, jittered, now, onAbort } from "../util/time.js";
-import { FeatureLevel } from "./level.js";
-import { failureOf, isMissed, replyOf, type Reply } from "./reply.js";
+import { failureOf, FeatureLevel, isMissed, replyOf, type Reply } from "./reply.js";
 
 export interface NodeRequest {
   /** With its query. */
   readonly path: string;
   /** Without one, the method is GET. */
   readonly body?: Json;
-  /** Tells Weir's success from that of another server. */
-  readonly isAnswer: (body: Json) => boolean;
+  /** Tells Weir's success from that of another server. By default, a status does. */
+  readonly isAnswer?: (body: Json) => boolean;
   /** How long the node may hold the request, beyond the timeout. */
   readonly waitMs?: number;
   /** How many asks the client has under way, with this one. An overloaded node gives a client with few a time to return. */

@@ -22,9 +22,6 @@ export interface Persistence {
   readonly isBackground?: boolean;
 }
 
-/** A later release may know more statuses, but `ok` is what health checks and catch-all handlers say. */
-export const hasStatus = (body: Json): boolean => typeof body.status === "string" && body.status !== "ok";
-
 /** True if `deliver` has ended without the cluster's last word. */
 export const isTransient = (answer: Json | WeirError): boolean =>
   answer instanceof UnavailableError || (answer instanceof WeirError && answer.reason === "overloaded");
@@ -62,24 +59,8 @@ export class Outbox {
     }
   }
 
-  /** Asks for the cluster's feature level, unless an answer has shown it. Returns why that has to be tried again. */
+  /** Asks for the cluster's feature level. Returns why that has to be tried again. */
   async learnLevel(target: string, persistence: Persistence = {}): Promise<WeirError | undefined> {
-    return this.#nodes.level.isKnown ? undefined : this.#askLevel(target, persistence);
-  }
-
-  /**
-   * True if the cluster is before feature level 5. It asks again, since the cluster may have been upgraded.
-   *
-   * @throws UnavailableError if no node answers.
-   */
-  async isBeforeLevel5(target: string): Promise<boolean> {
-    const { level } = this.#nodes;
-    const unanswered = level.isAtLeast5 ? undefined : await this.#askLevel(target, {});
-    if (unanswered) throw unanswered;
-    return level.isKnown && !level.isAtLeast5;
-  }
-
-  async #askLevel(target: string, persistence: Persistence): Promise<WeirError | undefined> {
     const { level } = this.#nodes;
     const path = `/v1/liveness?target=${encodeURIComponent(target)}`;
     const answer = await this.deliver({ path, isAnswer: () => true, isOptional: true }, persistence);

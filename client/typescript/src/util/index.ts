@@ -37,15 +37,18 @@ export function encoded(value: unknown): string {
   return base64.replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
 }
 
-/** Reverses `encoded`, or returns `undefined`. */
-export function decoded(text: string): unknown {
+/** The text in base64, or `undefined` if it is none. */
+export function fromBase64(base64: string): string | undefined {
   try {
-    const binary = atob(text.replaceAll("-", "+").replaceAll("_", "/"));
-    return parsed(new TextDecoder().decode(Uint8Array.from(binary, (it) => it.charCodeAt(0))));
+    return new TextDecoder().decode(Uint8Array.from(atob(base64), (it) => it.charCodeAt(0)));
   } catch {
     return undefined;
   }
 }
+
+/** Reverses `encoded`, or returns `undefined`. */
+export const decoded = (text: string): unknown =>
+  parsed(fromBase64(text.replaceAll("-", "+").replaceAll("_", "/")) ?? "");
 
 export function byteLength(text: string): number {
   return /^[ -~]*$/.test(text) ? text.length : utf8(text).length;
