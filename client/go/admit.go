@@ -375,13 +375,10 @@ func (a *attempt) declined(reply wire.Reply) decision {
 	if !heldUntil.IsZero() {
 		a.place.HeldUntil = heldUntil.UnixMilli()
 	}
-	deferral := &Deferral{
-		RetryIn: max(problem.RetryIn.Duration(), time.Millisecond), EarliestIn: problem.EarliestIn.Duration(), Limit: problem.Limit,
-	}
-	if problem.Place != nil {
-		deferral.Place = *problem.Place
-	}
-	return decision{deferral: deferral}
+	return decision{deferral: &Deferral{
+		RetryIn: max(problem.RetryIn.Duration(), time.Millisecond), EarliestIn: problem.EarliestIn.Duration(),
+		Place: problem.Place, Limit: problem.Limit,
+	}}
 }
 
 // admitted applies the rule for late answers. Unless it decides, the next ask replaces the grant.

@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -154,30 +155,32 @@ func checkName(field, name string) error {
 	return nil
 }
 
+// checkNames checks a list that may have at most so many of what it holds.
+func checkNames(field string, names []string, most int, what string) (err error) {
+	if len(names) > most {
+		return invalid(field, "must have at most %d %s, not %d", most, what, len(names))
+	}
+	for _, name := range names {
+		err = cmp.Or(err, checkName(field, name))
+	}
+	return err
+}
+
 func checkLabels(labels map[string]string) error {
-	if len(labels) > wire.LabelsMax {
-		return invalid("labels", "must have at most %d entries, not %d", wire.LabelsMax, len(labels))
-	}
-	for name, value := range labels {
+	err := checkNames("labels", slices.Collect(maps.Keys(labels)), wire.LabelsMax, "entries")
+	for _, value := range labels {
 		// An empty value counts as missing.
-		if err := cmp.Or(checkName("labels", name), checkName("labels", cmp.Or(value, "none"))); err != nil {
-			return err
-		}
+		err = cmp.Or(err, checkName("labels", cmp.Or(value, "none")))
 	}
-	return nil
+	return err
 }
 
 func (u Units) check(field string) error {
-	if len(u) > wire.DimensionsMax {
-		return invalid(field, "must have at most %d dimensions, not %d", wire.DimensionsMax, len(u))
-	}
+	err := checkNames(field, slices.Collect(maps.Keys(u)), wire.DimensionsMax, "dimensions")
 	for dimension, amount := range u {
-		if err := checkName(field, dimension); err != nil {
-			return err
-		}
-		if amount < 0 || amount > wire.UnitsMax {
-			return invalid(field, "must have 0 to 2^46 in %q, not %d", dimension, amount)
+		if err == nil && (amount < 0 || amount > wire.UnitsMax) {
+			err = invalid(field, "must have 0 to 2^46 in %q, not %d", dimension, amount)
 		}
 	}
-	return nil
+	return err
 }

@@ -138,7 +138,11 @@ func (a *attempt) goUngated(call *wire.Call, free func()) decision {
 		answer.Upstream, call = call.Provider(), a.withoutGrant(call)
 	}
 	grant := a.grantOf(call, answer, clock.Instant{})
-	grant.call.kept, grant.call.free = c.keep(call), free
+	grant.call.kept, grant.call.free = &outage.Kept{Call: call, SentAt: time.Now()}, free
+	// A call that finds no room for its report tries again when it ends.
+	if c.ungated.Keep(grant.call.kept).NeedsReporter {
+		c.startReporter(call.Target)
+	}
 	return decision{grant: grant.begin()}
 }
 

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"maps"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -76,7 +77,7 @@ func (r *Result) checked() (*wire.Response, error) {
 	if r.ConnectionFailed {
 		r.Outcome = cmp.Or(r.Outcome, OutcomeNotSent)
 	}
-	if err := cmp.Or(r.checkOutcome(), r.checkFailure(), r.Actual.check("actual")); err != nil {
+	if err := cmp.Or(r.checkEnd(), r.Actual.check("actual")); err != nil {
 		return nil, err
 	}
 	if len(r.Usage) == 0 && r.Model == "" && r.ServiceTier == "" && !r.Background && r.Status == 0 && !r.Unanswered {
@@ -101,8 +102,15 @@ func (r *Result) checked() (*wire.Response, error) {
 	return response, cmp.Or(checkName("model", cmp.Or(r.Model, "none")), checkName("service_tier", cmp.Or(r.ServiceTier, "none")))
 }
 
-func (r Result) checkFailure() error {
+// checkEnd checks what the result says of how the call has ended.
+func (r Result) checkEnd() error {
 	switch {
+	case !slices.Contains([]Outcome{"", OutcomeOK, OutcomeFailed, OutcomeThrottled, OutcomeNotSent}, r.Outcome):
+		return invalid("outcome", "must be one of the constants of Outcome, not %q", r.Outcome)
+	case r.Outcome != OutcomeThrottled && (r.RetryAfter != 0 || r.ThrottledDimension != ""):
+		return invalid("outcome", "must be OutcomeThrottled for a RetryAfter or a ThrottledDimension")
+	case r.RetryAfter < 0:
+		return invalid("retry_after_ms", "must not be negative, but is %v", r.RetryAfter)
 	case r.ConnectionFailed && r.Outcome != OutcomeNotSent:
 		return invalid("outcome", "must be OutcomeNotSent, or empty, for ConnectionFailed")
 	case r.Status != 0 && (r.Status < 400 || r.Status > 599):
@@ -113,22 +121,6 @@ func (r Result) checkFailure() error {
 		return invalid("status", "must be zero for a call that is Unanswered")
 	case (r.Status != 0 || r.Unanswered) && r.Outcome != "" && r.Outcome != OutcomeFailed:
 		return invalid("outcome", "must be OutcomeFailed, or empty, for a Status or Unanswered")
-	}
-	return nil
-}
-
-func (r Result) checkOutcome() error {
-	switch r.Outcome {
-	case OutcomeThrottled:
-		if r.RetryAfter < 0 {
-			return invalid("retry_after_ms", "must not be negative, but is %v", r.RetryAfter)
-		}
-	case "", OutcomeOK, OutcomeFailed, OutcomeNotSent:
-		if r.RetryAfter != 0 || r.ThrottledDimension != "" {
-			return invalid("outcome", "must be OutcomeThrottled for a RetryAfter or a ThrottledDimension")
-		}
-	default:
-		return invalid("outcome", "must be one of the constants of Outcome, not %q", r.Outcome)
 	}
 	return nil
 }
@@ -236,11 +228,12 @@ func (c *Client) Release(caller context.Context, handle Handle, result Result) (
 		return Receipt{Status: "expired"}, nil
 	}
 	reply, done := wire.Reply{Outcome: wire.Answered}, wire.Done{}
-	if kept != nil && !c.nodes.Level.IsAtLeast5() {
-		reply = c.askLevel(ctx, kept.Call.Target, deliverFor)
-	} else if kept == nil && response != nil {
+	if kept != nil {
+		// A lower level is asked for again, since an upgrade raises it.
+		reply = c.learnLevel(ctx, c.nodes.Level.IsAtLeast5(), kept.Call.Target, deliverFor)
+	} else if response != nil {
 		// A grant does not show its target. Any name will do, since the level is that of the whole cluster.
-		reply = c.learnLevel(ctx, "default", deliverFor)
+		reply = c.learnLevel(ctx, c.nodes.Level.IsKnown(), "default", deliverFor)
 	}
 	if reply.Outcome == wire.Answered {
 		if kept != nil && c.nodes.Level.IsBefore5() {

@@ -11,16 +11,7 @@ import (
 	"weir.invalid/weir/internal/wire"
 )
 
-// keep has a call reported that goes out ungated. One that finds no room tries again when it ends.
-func (c *Client) keep(call *wire.Call) *outage.Kept {
-	kept := &outage.Kept{Call: call, SentAt: time.Now()}
-	if c.ungated.Keep(kept).NeedsReporter {
-		c.startReporter(call.Target)
-	}
-	return kept
-}
-
-// endUngated has the end of such a call reported. The response may be nil.
+// endUngated has the end of an ungated call reported. The response may be nil.
 func (c *Client) endUngated(kept *outage.Kept, result Result, response *wire.Response) error {
 	obvious := kept.Call.Bound()
 	if response != nil {
@@ -70,7 +61,7 @@ func (c *Client) report(target string) {
 			answer wire.Reported
 		)
 		if c.background.Err() == nil && !c.breakers.Call(target, time.Now()).IsOut() && c.pacer.Paused() == 0 {
-			if reply = c.learnLevel(c.background, target, 0); reply.Outcome == wire.Answered {
+			if reply = c.learnLevel(c.background, c.nodes.Level.IsKnown(), target, 0); reply.Outcome == wire.Answered {
 				batch, reply = c.sendReport(target, most, &answer)
 			}
 		}
@@ -113,17 +104,12 @@ func (c *Client) sendReport(target string, most int, answer *wire.Reported) (out
 	}
 }
 
-// learnLevel asks for the cluster's feature level, unless an answer has shown it. The reply is Answered unless that has to
-// be tried again.
-func (c *Client) learnLevel(ctx context.Context, target string, within time.Duration) wire.Reply {
-	if c.nodes.Level.IsKnown() {
+// learnLevel asks for the cluster's feature level, unless the caller knows enough of it. The reply is Answered unless that
+// has to be tried again.
+func (c *Client) learnLevel(ctx context.Context, isKnown bool, target string, within time.Duration) wire.Reply {
+	if isKnown {
 		return wire.Reply{Outcome: wire.Answered}
 	}
-	return c.askLevel(ctx, target, within)
-}
-
-// askLevel asks for the cluster's feature level even if that is known, since an upgrade raises it.
-func (c *Client) askLevel(ctx context.Context, target string, within time.Duration) wire.Reply {
 	reply := c.deliver(ctx, &c.reads, within, "/v1/liveness?target="+url.QueryEscape(target), nil, &wire.Liveness{})
 	switch {
 	case reply.Status == 401, reply.Status == 403:

@@ -111,29 +111,19 @@ func isToProvider(request *url.Error) bool {
 
 // isUnsent reports whether a request has failed before any byte of it has left.
 func isUnsent(request *url.Error) bool {
-	var (
-		own         *Error
-		certificate *tls.CertificateVerificationError
-	)
-	if errors.As(request, &own) {
-		return false
-	}
 	// net/http does not export the type of this timeout.
 	isHandshake := strings.HasSuffix(request.Error(), "net/http: TLS handshake timeout") || errors.Is(request, http.ErrSchemeMismatch)
-	return isNotConnected(request) || isHandshake || errors.As(request, &certificate)
+	isUntrusted := errors.As(request, new(*tls.CertificateVerificationError))
+	return !errors.As(request, new(*Error)) && (isNotConnected(request) || isHandshake || isUntrusted)
 }
 
 // isUnanswered reports whether an error says that a request has timed out or lost its connection. Weir's own errors do not count.
 func isUnanswered(err error) bool {
-	var (
-		own       *Error
-		operation *net.OpError
-		network   net.Error
-	)
-	if errors.As(err, &own) || errors.Is(err, context.Canceled) || wire.IsShortage(err) {
+	var network net.Error
+	if errors.As(err, new(*Error)) || errors.Is(err, context.Canceled) || wire.IsShortage(err) {
 		return false
 	}
-	return errors.As(err, &operation) || errors.As(err, &network) && network.Timeout()
+	return errors.As(err, new(*net.OpError)) || errors.As(err, &network) && network.Timeout()
 }
 
 // routing returns the checked fields of routing, which share no slice with the call.
@@ -163,22 +153,11 @@ func (c Call) routing() (wire.Routing, error) {
 	case len((&wire.Call{Labels: c.Labels}).At("any").Labels) > wire.LabelsMax:
 		return routing, invalid("labels", "must be at most %d with Upstreams, since the chosen one becomes a label", wire.LabelsMax-1)
 	}
-	return routing, cmp.Or(checkUpstreams("upstreams", routing.Upstreams), checkUpstreams("avoid", routing.Avoid))
+	check := func(field string, names []string) error { return checkNames(field, names, wire.UpstreamsMax, "names") }
+	return routing, cmp.Or(check("upstreams", routing.Upstreams), check("avoid", routing.Avoid))
 }
 
 func setOf(names []string) []string { return slices.Compact(slices.Sorted(slices.Values(names))) }
-
-func checkUpstreams(field string, names []string) error {
-	if len(names) > wire.UpstreamsMax {
-		return invalid(field, "must have at most %d names, not %d", wire.UpstreamsMax, len(names))
-	}
-	for _, name := range names {
-		if err := checkName(field, name); err != nil {
-			return err
-		}
-	}
-	return nil
-}
 
 // withoutGrant returns a call that goes out ungated, under an attempt that has no grant. A report settles any grant that its
 // attempt got unheard, and that may be one at another upstream. So an attempt that may have one is reported as not sent.

@@ -196,12 +196,11 @@ func (d *deferring) admit(ctx context.Context, client *Client, call Call) (*Gran
 		patience, call.Deadline = min(patience, time.Until(call.Deadline)), time.Time{}
 	}
 	grant, deferral, err := client.AdmitWithin(ctx, call, "", patience)
+	detail := "the call keeps its place in the queue"
 	if pause, isReserved := reservedPause(err); isReserved {
-		d.deferred = &Error{Kind: ErrDeferred, Reason: "deferred", Detail: "running calls have reserved what is left", RetryIn: pause}
-		return nil, d.deferred
+		deferral, detail = &Deferral{RetryIn: pause}, "running calls have reserved what is left"
 	}
 	if deferral != nil {
-		detail := "the call keeps its place in the queue"
 		d.deferred = &Error{Kind: ErrDeferred, Reason: "deferred", Detail: detail, Limit: deferral.Limit, RetryIn: deferral.RetryIn}
 		return nil, d.deferred
 	}

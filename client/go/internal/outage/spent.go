@@ -116,8 +116,8 @@ func (s *Spent) Declined(counted []*wire.Call, answer *wire.Problem, now time.Ti
 	waits := [...]time.Duration{wait, wait}
 	if own.RoomIn != nil && !rejects {
 		waits[1] = own.RoomIn.Duration()
-	} else if answer.Place != nil && *answer.Place > 0 {
-		waits[1] = wait / time.Duration(*answer.Place+1)
+	} else if answer.Place > 0 {
+		waits[1] = wait / time.Duration(answer.Place+1)
 	}
 	of := scope{answer.Limit, own.Each, own.Only}
 	for _, call := range counted {

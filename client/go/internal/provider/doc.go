@@ -1,6 +1,6 @@
 // Package provider reads what Weir needs from the requests to a provider and from its responses.
 //
-// [EstimateOf] reads the URL with endpoint.go, and the body with request.go or form.go. [Response] filters the headers and
+// [EstimateOf] reads the URL with endpoint.go, and the body with request.go. [Response] filters the headers and
 // feeds stream.go, which finds the JSON in a body, with frames.go for AWS. The lexer cuts that into tokens, from which the
 // finder picks usage, output and errors; excerpt.go and redact.go decide what is kept of them. local.go gives a verdict when no
 // node answers, and reads usage for the reports to a cluster before feature level 5.

@@ -2,8 +2,8 @@ package provider
 
 import (
 	"cmp"
+	"regexp"
 	"strings"
-	"unicode"
 
 	"weir.invalid/weir/internal/wire"
 )
@@ -92,15 +92,11 @@ func (e Estimate) bound(dimension string, least, most int64) {
 	}
 }
 
+var control = regexp.MustCompile(`\p{Cc}`)
+
 // label sets a label to the text, made valid, unless that is empty.
 func (e Estimate) label(name, text string) {
-	visible := func(r rune) rune {
-		if unicode.IsControl(r) {
-			return '_'
-		}
-		return r
-	}
-	if text = strings.Map(visible, truncated(validText(text), wire.NameBytesMax)); text != "" {
+	if text = control.ReplaceAllString(truncated(validText(text), wire.NameBytesMax), "_"); text != "" {
 		e.Labels[name] = text
 	}
 }

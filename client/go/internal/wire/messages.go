@@ -238,7 +238,7 @@ type Problem struct {
 	Cause      string       `json:"cause"`
 	Limit      string       `json:"limit"`
 	Cap        int64        `json:"cap"`
-	Place      *int64       `json:"place"`
+	Place      int64        `json:"place"`
 	RetryIn    Millis       `json:"retry_in_ms"`
 	EarliestIn Millis       `json:"earliest_in_ms"`
 	OwnLimit   *OwnLimit    `json:"own_limit"`

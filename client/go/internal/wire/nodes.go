@@ -340,17 +340,14 @@ func outcomeOfError(err error) Outcome {
 			return Short
 		}
 	}
-	var (
-		unverified *tls.CertificateVerificationError
-		notTLS     tls.RecordHeaderError
-		operation  *net.OpError
-	)
+	var operation *net.OpError
 	isOperation := errors.As(err, &operation)
 	switch {
 	case isOperation && errors.Is(err, syscall.EADDRNOTAVAIL) && isIPv4(operation.Addr):
 		// No port is free. For IPv6 the same error also means that the machine has no such address.
 		return Short
-	case errors.As(err, &unverified), errors.As(err, &notTLS), isOperation && operation.Op == "remote error":
+	case errors.As(err, new(*tls.CertificateVerificationError)), errors.As(err, new(tls.RecordHeaderError)),
+		isOperation && operation.Op == "remote error":
 		return Distrusted
 	case strings.Contains(err.Error(), `malformed HTTP response "\x15\x03`):
 		// A TLS alert in answer to plain text, for which net/http has no type of error.
@@ -362,4 +359,51 @@ func outcomeOfError(err error) Outcome {
 func isIPv4(address net.Addr) bool {
 	tcp, ok := address.(*net.TCPAddr)
 	return ok && tcp.IP.To4() != nil
+}
+
+// Level remembers what answers have shown of the cluster's feature level. Older nodes refuse a request with a field that they
+// do not know. It is safe for concurrent use.
+type Level struct{ known atomic.Int32 }
+
+// Only level 5 has changed what a client sends.
+const (
+	levelUnknown = iota
+	levelBefore5
+	levelAtLeast5
+)
+
+// Told is a part of the answers that tell the level. It is 0 in those of older nodes.
+type Told struct {
+	FeatureLevel int `json:"feature_level"`
+}
+
+func (t *Told) told() int { return t.FeatureLevel }
+
+// Note takes the level in an answer. A cluster's level never falls, but a node may not have heard of the latest.
+func (l *Level) Note(level int) {
+	if level >= 5 {
+		l.known.Store(levelAtLeast5)
+	}
+	l.known.CompareAndSwap(levelUnknown, levelBefore5)
+}
+
+// Lower notes that a node lacks a field of level 5. That holds until an answer shows the level again.
+func (l *Level) Lower() { l.known.Store(levelBefore5) }
+
+// IsKnown reports whether any answer has come.
+func (l *Level) IsKnown() bool { return l.known.Load() != levelUnknown }
+
+// IsBefore5 reports whether the cluster is known to be older.
+func (l *Level) IsBefore5() bool { return l.known.Load() == levelBefore5 }
+
+// IsAtLeast5 reports whether the cluster takes a response's model, service tier and output, and reports that end a call as a
+// release does.
+func (l *Level) IsAtLeast5() bool { return l.known.Load() == levelAtLeast5 }
+
+// IsInvalid reports whether the node has found a mistake in the request.
+func (r Reply) IsInvalid() bool { return r.Outcome == Declined && r.Problem.Status == 400 }
+
+// NamesUnknownField reports whether that mistake is a field that the node does not know.
+func (r Reply) NamesUnknownField() bool {
+	return r.IsInvalid() && strings.Contains(r.Problem.Detail, "is no field of this message")
 }
