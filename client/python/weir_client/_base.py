@@ -12,7 +12,7 @@ from os import PathLike
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
-from . import _boto, _native, _process
+from . import _native, _process
 from ._answers import Deferral, Receipt, Settlement, Stats
 from ._call import Call
 from ._common import SENDS_MAX
@@ -22,7 +22,7 @@ from ._names import expect
 from ._outcome import Outcome, error_answer_of, error_body_of, is_unanswered, outcome_of, outcome_of_status
 from ._quota import Remaining
 from ._reading import is_read, split
-from ._response import Verdict, bytes_of_body, response_of, status_of, tier_of
+from ._response import Events, Verdict, bytes_of_body, is_of_boto, response_of, status_of, stream_to_follow, tier_of
 from ._trace import AskSpan, current_span
 from ._upstream import blames_upstream, has_other
 from ._use import Use, sendable, use_of, warn
@@ -474,7 +474,7 @@ class BaseGrant:
         if status >= 400 and body is not None and self.upstream is not None:
             self._error = str(bytes(body) if isinstance(body, memoryview) else body)
         used = None if actual is None else use_of(self._client._rust, self._target, actual, self.charged)
-        key = _boto.stream_to_follow(self._target, body) if _boto.is_answer(body) and not partial else None
+        key = stream_to_follow(self._target, body) if is_of_boto(body) and not partial else None
         response = response_of(self._target, status, headers, headers_after)
         response.feed(bytes_of_body(self._target, body if key is None else None))
         response.describe(tier_of(self._target, service_tier), bool(background))
@@ -483,7 +483,7 @@ class BaseGrant:
             return
         self.outcome, self._end_stream = OK, lambda grant: grant._report(status, response, False, used)
         begin, end = lambda: setattr(self, "_is_reading", True), lambda it: self._report(status, response, it, used)
-        body[key] = _boto.Events(body[key], response, begin, end)
+        body[key] = Events(body[key], response, begin, end)
 
     async def _receipt(self, way: Way) -> Receipt:
         if self._end_stream is not None:

@@ -4,7 +4,6 @@ So it does not matter whether or when the standard library was monkey-patched.
 """
 
 import sys
-from abc import ABC, abstractmethod
 from functools import partial
 from typing import Any
 
@@ -14,18 +13,18 @@ from ._dispatch import Callback, Dispatcher, Loop
 _KEEP_RUNNING_S = 3_600.0
 
 
-class Hub(Loop, ABC):
+class Hub(Loop):
     """The event loop of one thread's greenlets."""
 
-    def __init__(self, hub: Any) -> None:
-        self.hub = hub
+    def __init__(self, hub: Any, library: str) -> None:
+        self.hub, self._library = hub, library
 
-    @abstractmethod
     def sleep(self, seconds: float) -> None:
         """Runs other greenlets for this long."""
+        sys.modules[self._library].sleep(seconds)
 
-    @abstractmethod
-    def _soon(self, callback: Callback) -> None: ...
+    def _soon(self, callback: Callback) -> None:
+        self.later(0, callback)
 
     def _keep_running(self, resume: Callback) -> Callback | None:
         """Keeps the hub from finishing, if it needs that. Returns what lets it finish again."""
@@ -61,9 +60,6 @@ class _Gevent(Hub):
     def later(self, seconds: float, callback: Callback) -> Callback:
         return _started(self.hub.loop.timer(seconds, ref=False), callback)
 
-    def sleep(self, seconds: float) -> None:
-        sys.modules["gevent"].sleep(seconds)
-
     def _soon(self, callback: Callback) -> None:
         self.hub.loop.run_callback(callback)
 
@@ -96,22 +92,16 @@ class _Eventlet(Hub):
         cancel: Callback = self.hub.schedule_call_global(seconds, callback).cancel
         return cancel
 
-    def sleep(self, seconds: float) -> None:
-        sys.modules["eventlet"].sleep(seconds)
-
-    def _soon(self, callback: Callback) -> None:
-        self.later(0, callback)
-
 
 def current_hub() -> Hub | None:
     """The hub of this thread, if it has one and the caller can yield to it. Callbacks of the hub itself cannot."""
     # Their public functions would make one.
     existing = getattr(sys.modules.get("gevent._hub_local"), "get_hub_if_exists", None)
     if existing is not None and (hub := existing()) is not None:
-        return _Gevent(hub) if _current() is not hub else None
+        return _Gevent(hub, "gevent") if _current() is not hub else None
     local = getattr(sys.modules.get("eventlet.hubs"), "_threadlocal", None)
     if (hub := getattr(local, "hub", None)) is not None:
-        return _Eventlet(hub) if _current() is not hub.greenlet else None
+        return _Eventlet(hub, "eventlet") if _current() is not hub.greenlet else None
     return None
 
 

@@ -145,13 +145,10 @@ class Sleepers(Generic[K]):
                     return
             try:
                 for key in self._cancelled(list(watched)):
-                    self._give_up(key, watched[key])
+                    with self._lock:
+                        if self._sleepers.get(key) is watched[key]:
+                            del self._sleepers[key]
+                    finish(watched[key].place.give_up(THREADS, watched[key].client))
             except Exception as error:
                 # The engine's database may be down, which the engine reports itself.
                 _log.info("cannot tell which sleeping calls were cancelled: %r", error)
-
-    def _give_up(self, key: K, sleeper: _Sleeper) -> None:
-        with self._lock:
-            if self._sleepers.get(key) is sleeper:
-                del self._sleepers[key]
-        finish(sleeper.place.give_up(THREADS, sleeper.client))

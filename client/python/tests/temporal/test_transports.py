@@ -14,7 +14,7 @@ from temporalio.worker import Worker
 
 from weir_client import http
 from weir_client._slot import current_slot
-from weir_client.temporal import _target
+from weir_client.temporal import _limits
 
 from .flows import Job
 from .rig import ANSWER, Rig, failure, timers, until
@@ -146,7 +146,7 @@ async def test_a_call_that_waits_in_place_has_the_priority_of_its_key(
     rig: Rig, provider: Provider, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     # As for a worker that has started in an outage, and so has not read the names in time.
-    monkeypatch.setattr(_target, "PRIORITIES_WAIT_S", 0)
+    monkeypatch.setattr(_limits, "PRIORITIES_WAIT_S", 0)
     llm = Llm(rig.weir)
     priorities = '[{ name = "high", weight = 5 }, { name = "low", weight = 1 }]'
     llm.name = f"ranked-{name}"

@@ -19,6 +19,8 @@ PROXY_TENANT = "litellm"
 class Caller:
     """Shared by all tasks and threads that work for the request, because a stream may be opened in another task."""
 
+    own_settings: ClassVar[Settings]
+    """For the calls that the proxy makes for itself, without a request: those of the hook that was made last."""
     settings: Settings
     route: str | None = None
     """LiteLLM's type of the call that was asked for. `None` if the proxy calls for itself."""
@@ -70,17 +72,10 @@ routed: ContextVar[Routed | None] = ContextVar("weir_routed", default=None)
 current: ContextVar[Caller | None] = ContextVar("weir_caller", default=None)
 
 
-class Own:
-    """The calls that the proxy makes for itself, which begin without a request."""
-
-    settings: ClassVar[Settings]
-    """Those of the hook that was made last."""
-
-
 def current_or_own() -> Caller:
     """The request that this task works for. If there is none, the task's calls are the proxy's own from now on."""
     if (caller := current.get()) is None:
-        current.set(caller := Caller(Own.settings))
+        current.set(caller := Caller(Caller.own_settings))
     return caller
 
 

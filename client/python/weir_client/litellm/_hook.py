@@ -15,7 +15,7 @@ from .._names import Name, expect
 from ..errors import Invalid
 from ..http._context import Cost, Said
 from . import _detours, _rust, _send, _unsupported
-from ._caller import PROXY_TENANT, Caller, Own, current, current_or_own, note_route, priority_of, routed, tenant_of
+from ._caller import PROXY_TENANT, Caller, current, current_or_own, note_route, priority_of, routed, tenant_of
 from ._deployment import Settings, address_of, client_from_environment, passes_unsupported, variable, wait_of, warn_once
 from ._limits import WAIT_DEFAULT_S
 from ._refusal import MARK
@@ -83,7 +83,7 @@ class Hook(CustomLogger):  # type: ignore[misc]
         self._settings = Settings(self.client, target or variable("WEIR_TARGET") or "llm", wait, said, passes)
         self._tenant = tenant
         _unsupported.check_start([_send.install, _rust.install, _detours.install], passes=passes)
-        Own.settings = self._settings
+        Caller.own_settings = self._settings
 
     def __init_subclass__(cls) -> None:
         # LiteLLM skips this callback where it is only inherited, and all calls would have one tenant.

@@ -1,10 +1,14 @@
 """Checks the options, and installs the interceptors."""
 
+import atexit
 import logging
 import numbers
+import sys
+import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from types import FrameType
 from typing import Any
 
 from temporalio import activity
@@ -30,7 +34,7 @@ from ..errors import Invalid, WrongType
 from ._activity import ActivityInbound, GateOf
 from ._admitter import Admitter
 from ._gate import Gate
-from ._limits import OPTION_MAX_S, OUTAGE_MAX_S, SLOTS_DEFAULT, WAIT_IN_PLACE_S
+from ._limits import EXIT_POLL_S, EXIT_WAIT_S, OPTION_MAX_S, OUTAGE_MAX_S, SLOTS_DEFAULT, WAIT_IN_PLACE_S
 from ._workflow import ENDED, IS_NAMED, WorkflowInbound
 
 _log = logging.getLogger("weir_client.temporal")
@@ -74,8 +78,16 @@ class WeirPlugin(SimplePlugin):
             message = "cluster must be a weir_client.Client, not a sync.Client, even for threaded activities"
             raise WrongType(message, field="cluster")
         self.client = cluster if isinstance(cluster, Client) else Client(cluster)
-        self._gates = {} if activities is None else _by_name(activities)
-        self._named = frozenset({*self._gates, *_names(deferrable)})
+        if not isinstance(activities, Mapping | None):
+            raise WrongType("activities must map each activity to its Gate", field="activities")
+        self._gates: dict[str, GateOf] = {}
+        for key, gate in (activities or {}).items():
+            self._gates[name := _name_in("activities", key)] = gate
+            if not (isinstance(gate, Gate) or callable(gate)):
+                raise WrongType(f"activities: {name} needs a Gate or a function, not {gate!r}", field="activities")
+        if isinstance(deferrable, str) or not isinstance(deferrable, Iterable):
+            raise WrongType("deferrable must be a list of activities or their names", field="deferrable")
+        self._named = frozenset({*self._gates, *(_name_in("deferrable", key) for key in deferrable)})
         self._usage = usage
         self._patience = _seconds("wait_in_place", wait_in_place), _seconds("outage_max", outage_max)
 
@@ -148,24 +160,6 @@ def _passing_through(runner: WorkflowRunner | None) -> WorkflowRunner:
     return runner
 
 
-def _by_name(activities: Mapping[Any, GateOf]) -> dict[str, GateOf]:
-    if not isinstance(activities, Mapping):
-        raise WrongType("activities must map each activity to its Gate", field="activities")
-    gates = {}
-    for key, gate in activities.items():
-        name = _name_in("activities", key)
-        if not (isinstance(gate, Gate) or callable(gate)):
-            raise WrongType(f"activities: {name} needs a Gate or a function, not {gate!r}", field="activities")
-        gates[name] = gate
-    return gates
-
-
-def _names(activities: Iterable[Any]) -> list[str]:
-    if isinstance(activities, str) or not isinstance(activities, Iterable):
-        raise WrongType("deferrable must be a list of activities or their names", field="deferrable")
-    return [_name_in("deferrable", key) for key in activities]
-
-
 def _name_in(field: str, key: Any) -> str:
     if not (name := key if isinstance(key, str) else _name_of(key)):
         raise Invalid(f"{field}: {key!r} is neither an activity nor its name", field=field)
@@ -184,3 +178,24 @@ def _seconds(field: str, time: float | timedelta) -> float:
     if seconds < 0 or not seconds <= OPTION_MAX_S:
         raise Invalid(f"{field} must be 0 to 31 days, not {time}", field=field)
     return float(seconds)
+
+
+def _is_delivering(frame: FrameType) -> bool:
+    """Python did not start the SDK's thread, so `call_soon_threadsafe` is the outermost frame of its stack."""
+    while frame.f_back is not None:
+        frame = frame.f_back
+    return frame.f_code.co_name == "call_soon_threadsafe"
+
+
+@atexit.register
+def _wait_for_deliveries() -> None:
+    """Keeps a process that has used Temporal's SDK from crashing as it exits.
+
+    The SDK delivers each result from a thread of its own, through the event loop's `call_soon_threadsafe`. That gives
+    up the interpreter lock to wake the loop, so the program can end before the thread runs again. Python before 3.14
+    then kills the thread, whose Rust frames free Python objects without the lock: SIGSEGV or SIGABRT. Weir has no part
+    in it (https://github.com/temporalio/sdk-python/issues/300), but a worker's exit status should not depend on luck.
+    """
+    until = time.monotonic() + EXIT_WAIT_S
+    while any(map(_is_delivering, sys._current_frames().values())) and time.monotonic() < until:
+        time.sleep(EXIT_POLL_S)

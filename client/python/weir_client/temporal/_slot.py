@@ -15,12 +15,11 @@ from .._place import is_turned_away
 from .._slot import Ask, Slot
 from .._wait import TASKS, Way
 from ..errors import Denied, Invalid, TargetUnknown, WeirError
-from ._admitter import Admitter
+from ._admitter import Admitter, priority_for
 from ._attempt import Attempt
 from ._gate import Gate
 from ._limits import CHECK_EVERY_S
 from ._messages import Header
-from ._target import priority_for
 
 T = TypeVar("T")
 
