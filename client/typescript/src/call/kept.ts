@@ -15,8 +15,7 @@ import {
   REPEATS_MAX,
   RETRY_MAX_MS,
 } from "../limits.js";
-import { obviousVerdict } from "../provider/obvious.js";
-import { forReport } from "../provider/response.js";
+import { forReport, obviousVerdict } from "../provider/response.js";
 import type { Nodes } from "../transport/index.js";
 import { byteLength, textsOf, type Json } from "../util/index.js";
 import { after, jittered, now } from "../util/time.js";

@@ -2,8 +2,14 @@
 
 import { invalid, InvalidError, WeirError } from "../errors.js";
 import { DURATION_MAX_MS } from "../limits.js";
-import { obviousVerdict } from "../provider/obvious.js";
-import { errorOf, forOlderCluster, foundInUsage, MISSING, type ProviderResponse } from "../provider/response.js";
+import {
+  errorOf,
+  forOlderCluster,
+  foundInUsage,
+  MISSING,
+  obviousVerdict,
+  type ProviderResponse,
+} from "../provider/response.js";
 import type { Found } from "../provider/scanner.js";
 import { isTransient } from "../transport/outbox.js";
 import { namesUnknownField } from "../transport/reply.js";

@@ -1,12 +1,10 @@
 /** A call from its admission to its release, with the timers that keep its grant alive. */
 
 import { WeirError } from "../errors.js";
-import { EXTEND_EVERY_MS, RETRY_MAX_MS } from "../limits.js";
-import { obviousVerdict } from "../provider/obvious.js";
-import { LEFT } from "../provider/response.js";
+import { EXTEND_EVERY_MS, RETRY_MAX_MS, SEND_SPREAD_USUAL_MS, WINDOW_MIN_MS } from "../limits.js";
+import { LEFT, obviousVerdict } from "../provider/response.js";
 import { after } from "../util/time.js";
 import type { Attempt, Granted, Terms } from "./attempt.js";
-import { Departure } from "./departure.js";
 import type { Parts } from "./parts.js";
 import { endingOf, release, warnOfUnused, type Ending, type Released, type Result } from "./release.js";
 
@@ -139,6 +137,50 @@ export class Running {
     } else if (answer.status !== "extended") {
       this.stopTimers();
       context.warn("ended", `the grant of ${call} has ended, and others may have its slots`);
+    }
+  }
+}
+
+/**
+ * How late a call leaves this process. Code that sends at once only queues its request: the event loop has to turn once
+ * to connect, and again to write. On a busy loop that takes far longer than the node's answer.
+ */
+class Departure {
+  readonly #parts: Parts;
+  readonly #terms: Granted;
+  readonly #handedOutMs: number;
+  #lateMs: number | undefined;
+  /** Set until the loop has turned twice. */
+  #stopTimer: (() => void) | undefined;
+
+  /** For a grant that is handed to its caller now. */
+  constructor(parts: Parts, terms: Granted) {
+    [this.#parts, this.#terms, this.#handedOutMs] = [parts, terms, terms.lateMs()];
+    this.#stopTimer = after(0, () => (this.#stopTimer = after(0, () => this.#measure(), true)), true);
+  }
+
+  /** How late the call was sent at most, if it has been by now; `undefined` if that is beyond its reply window. */
+  lateMs(): number | undefined {
+    if (this.#stopTimer) this.#measure();
+    return this.#lateMs;
+  }
+
+  /** Says that the call was not sent. */
+  cancel(): void {
+    this.#stopTimer?.();
+    this.#stopTimer = undefined;
+  }
+
+  #measure(): void {
+    this.cancel();
+    const [lateMs, { sendWithinMs }] = [this.#terms.lateMs(), this.#terms];
+    const turnsMs = lateMs - this.#handedOutMs;
+    // The next grants get windows with room for such turns.
+    if (turnsMs > WINDOW_MIN_MS / 2) this.#parts.window.note(lateMs);
+    if (lateMs <= sendWithinMs) this.#lateMs = lateMs;
+    else if (lateMs > sendWithinMs + SEND_SPREAD_USUAL_MS) {
+      const fault = `the event loop was busy for ${Math.round(turnsMs)} ms after a grant, which may have delayed its call`;
+      this.#parts.context.warn("blocked", `${fault}; the cap holds only if the policy's send_spread covers that`);
     }
   }
 }

@@ -23,8 +23,7 @@ import {
   VERDICT_MS,
   WAIT_IN_PLACE_MS,
 } from "../limits.js";
-import { obviousVerdict } from "../provider/obvious.js";
-import { MISSING, responseOfAnswer } from "../provider/response.js";
+import { MISSING, obviousVerdict, responseOfAnswer } from "../provider/response.js";
 import { Recent } from "../util/index.js";
 import * as check from "../util/check.js";
 import { within } from "../util/time.js";

@@ -14,8 +14,7 @@ import {
   UNGATED_MAX,
   UNGATED_RESPONSE_BYTES_MAX,
 } from "../limits.js";
-import { obviousUse } from "../provider/obvious.js";
-import { forReport, type ProviderResponse } from "../provider/response.js";
+import { forReport, obviousUse, type ProviderResponse } from "../provider/response.js";
 import { isTransient, type Outbox, type Persistence } from "../transport/outbox.js";
 import { namesUnknownField, type FeatureLevel } from "../transport/reply.js";
 import { byteLength, listOf, textsOf, type Json } from "../util/index.js";
@@ -90,7 +89,6 @@ export class Reports {
   readonly #backlogs = new Map<string, Backlog>();
   #count = 0;
   #responseBytes = 0;
-  #isStopped = false;
 
   constructor(context: Context, outbox: Outbox, level: FeatureLevel, mustWait: (target: string) => boolean) {
     [this.#context, this.#outbox, this.#level, this.#mustWait] = [context, outbox, level, mustWait];
@@ -147,7 +145,7 @@ export class Reports {
     backlog.calls.add(call);
     this.#count++;
     this.#responseBytes += call.responseBytes;
-    if (!this.#isStopped) this.#later(target, backlog, REPORT_PAUSE_MS);
+    if (!this.#context.isStopped) this.#later(target, backlog, REPORT_PAUSE_MS);
     // A closed client starts no timer, but still reports a call that was running.
     else if (now() >= backlog.busyUntil) void this.#outbox.track(this.#drain(target, backlog, 0));
   }
@@ -175,12 +173,11 @@ export class Reports {
   }
 
   stop(): void {
-    this.#isStopped = true;
     for (const backlog of this.#backlogs.values()) backlog.stopTimer?.();
   }
 
   #later(target: string, backlog: Backlog, longestMs: number): void {
-    if (backlog.stopTimer || this.#isStopped) return;
+    if (backlog.stopTimer || this.#context.isStopped) return;
     const again = (): void => {
       backlog.stopTimer = undefined;
       if (this.#mustWait(target) || now() < backlog.busyUntil) this.#later(target, backlog, 1.3 * REPORT_EVERY_MS);

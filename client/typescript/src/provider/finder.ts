@@ -12,23 +12,17 @@ import { emptyObject, Excerpt } from "./excerpt.js";
 import { unescaped, type Sink, type Token } from "./lexer.js";
 import { hasNoNewText, placeOf, TextSize, type Container, type Place } from "./output.js";
 import { isWord, namesTier, tierIn } from "./redact.js";
-import {
-  addExtra,
-  Choices,
-  countsAnything,
-  INVOCATION_METRICS,
-  isExtra,
-  mayHoldUsage,
-  merge,
-  Searches,
-  usageIn,
-} from "./usage.js";
+import { addExtra, Choices, countsAnything, isExtra, merge, Searches, usageIn } from "./usage.js";
 
 const FIRST_EVENTS = ["message_start", "response.created"];
 const LAST_EVENTS =
   /^(message_stop|response\.(completed|incomplete|failed)|interaction\.completed?|(transcript\.text|speech\.audio)\.done|image_(generation|edit)\.completed)$/;
 /** Fields that tell why a model has stopped. */
 const STOP_REASONS = ["finish_reason", "finishReason", "stop_reason", "stopReason"];
+
+/** Only the last event of Bedrock's `invoke-with-response-stream` has this field. */
+const INVOCATION_METRICS = "amazon-bedrock-invocationMetrics";
+const USAGE_FIELDS = ["usage", "usageMetadata", "usage_info", "meta", INVOCATION_METRICS];
 
 /**
  * The containers that matter apart from output, by their parent's role and their own name. The items of an array have no
@@ -204,7 +198,7 @@ export class Finder implements Sink {
       this.#open.push({ name: "", isArray: false, place: "leads", role: "document" });
     } else if (field === "tool_usage" && this.#describesAnswer()) {
       [this.#excerpt, this.#excerptField] = [new Excerpt("tools", false), field];
-    } else if (this.#isNearTop() ? mayHoldUsage(field) : field === "usage" && this.#role === "choice") {
+    } else if (this.#isNearTop() ? USAGE_FIELDS.includes(field) : field === "usage" && this.#role === "choice") {
       // Moonshot's streams have it only in a choice.
       [this.#excerpt, this.#excerptField] = [new Excerpt("usage", false), field];
     } else {

@@ -4,13 +4,7 @@ import { CHOICES_MAX, EXTRAS_MAX, USAGE_BYTES_MAX, USAGE_FIELDS_MAX } from "../l
 import { byteLength, isObject, objectOf, type Json } from "../util/index.js";
 import type { Finder } from "./finder.js";
 
-/** Only the last event of Bedrock's `invoke-with-response-stream` has this field. */
-export const INVOCATION_METRICS = "amazon-bedrock-invocationMetrics";
-
-export const mayHoldUsage = (field: string): boolean =>
-  ["usage", "usageMetadata", "usage_info", "meta", INVOCATION_METRICS].includes(field);
-
-/** The usage in such a field. Many APIs have a `meta`, in which Cohere has its counts. */
+/** The usage in a field that may hold one. Many APIs have a `meta`, in which Cohere has its counts. */
 export function usageIn(field: string, fields: Json): Json {
   if (field !== "meta") return fields;
   if (isObject(fields.usage) || !isObject(fields.billed_units)) return objectOf(fields.usage);

@@ -7,13 +7,7 @@
  */
 
 import { fileURLToPath } from "node:url";
-import type {
-  BundleOptions,
-  BundlerPlugin,
-  ReplayWorkerOptions,
-  WorkerOptions,
-  WorkerPlugin,
-} from "@temporalio/worker";
+import type { BundlerPlugin, ReplayWorkerOptions, WorkerPlugin } from "@temporalio/worker";
 import type { Weir } from "../client.js";
 import { weirInterceptor, type TemporalOptions } from "./activity.js";
 
@@ -49,7 +43,7 @@ export function weirPlugin(weir: Weir, options: TemporalOptions = {}): WorkerPlu
   });
   return {
     name: "weir",
-    configureWorker(given: WorkerOptions): WorkerOptions {
+    configureWorker(given) {
       const known = Object.keys(given.activities ?? {});
       const unknown = Object.keys(options.activities ?? {}).filter((it) => !known.includes(it));
       if (known.length > 0 && unknown.length > 0) {
@@ -65,7 +59,7 @@ export function weirPlugin(weir: Weir, options: TemporalOptions = {}): WorkerPlu
       };
     },
     configureReplayWorker: forWorkflows,
-    configureBundler: (given: BundleOptions): BundleOptions => ({
+    configureBundler: (given) => ({
       ...given,
       workflowInterceptorModules: withModule(given.workflowInterceptorModules),
     }),
