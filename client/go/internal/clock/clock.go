@@ -17,8 +17,9 @@ func (i Instant) Elapsed() time.Duration {
 
 var start = time.Now()
 
-// portable reads the monotonic clock and the wall clock. If the latter steps forward, a good grant is merely replaced.
-func portable() Instant {
+// Now reads the monotonic clock and the wall clock, unless the system has better ones. If the wall clock steps forward, a good
+// grant is merely replaced.
+var Now = func() Instant {
 	now := time.Now()
 	return Instant{now.Sub(start), time.Duration(now.UnixNano())}
 }

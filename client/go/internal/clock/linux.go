@@ -10,15 +10,11 @@ import (
 
 const monotonicRaw, boottime = 4, 7
 
-// Some sandboxes lack these clocks.
-var hasClocks = read(monotonicRaw) > 0 && read(boottime) > 0
-
-// Now reads the clock that NTP does not slow, and the one that counts suspensions.
-func Now() Instant {
-	if !hasClocks {
-		return portable()
+// Linux has a clock that NTP does not slow, and one that counts suspensions. Some sandboxes lack them.
+func init() {
+	if read(monotonicRaw) > 0 && read(boottime) > 0 {
+		Now = func() Instant { return Instant{read(monotonicRaw), read(boottime)} }
 	}
-	return Instant{read(monotonicRaw), read(boottime)}
 }
 
 // read returns 0 if there is no such clock.
