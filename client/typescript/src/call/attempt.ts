@@ -1,14 +1,7 @@
 /** One intention to send a call. However often it asks, and at whichever nodes, it is charged once. */
 
 import { invalid, RejectedError, UnavailableError, type WeirError } from "../errors.js";
-import {
-  BACKOFF_MAX_MS,
-  DECISION_MS,
-  LATE_IN_A_ROW_MAX,
-  PLACED_PAUSE_MAX_MS,
-  POLL_MS,
-  WINDOW_MAX_MS,
-} from "../limits.js";
+import * as limits from "../limits.js";
 import type { Ungated } from "../outage/index.js";
 import { isSame } from "../outage/target.js";
 import { remainingOf, type Remaining } from "../quota.js";
@@ -91,12 +84,12 @@ export class Attempt {
           if (leftMs < 1 || (step.earliestInMs ?? step.retryInMs) > leftMs) return this.#deferred(step);
           // A node that answers long polls at once must not cause a hot loop.
           if (pollMs > 0) await sleep(Math.min(jittered(20), leftMs), signal);
-          pollMs = Math.min(POLL_MS, leftMs);
+          pollMs = Math.min(limits.POLL_MS, leftMs);
           continue;
         }
         const isSearching =
-          (step.cause === "unanswered" && now() + step.retryInMs < began + DECISION_MS) ||
-          (step.cause === "late" && this.#inARow.lates < LATE_IN_A_ROW_MAX);
+          (step.cause === "unanswered" && now() + step.retryInMs < began + limits.DECISION_MS) ||
+          (step.cause === "late" && this.#inARow.lates < limits.LATE_IN_A_ROW_MAX);
         if (!isSearching && step.retryInMs >= leftMs) return this.#deferred(step);
         if (step.retryInMs > 0) await sleep(Math.min(step.retryInMs, this.#deadlineAt - now()), signal);
         // A short request shows soon whether the next node hangs.
@@ -144,8 +137,8 @@ export class Attempt {
     if (pollMs > 0) return this.#decide(pollMs, signal);
     if (this.#skipsPause()) return this.#decide(0, signal);
     // A deadline of zero only says that the call wants no place in the queue.
-    const deadlineAt = this.call.deadlineMs === 0 ? began + DECISION_MS : this.#deadlineAt;
-    const until = Math.min(began + Math.max(waitMs, DECISION_MS), deadlineAt);
+    const deadlineAt = this.call.deadlineMs === 0 ? began + limits.DECISION_MS : this.#deadlineAt;
+    const until = Math.min(began + Math.max(waitMs, limits.DECISION_MS), deadlineAt);
     const isPausedTooLong = pacer.pauseMs > 0 && now() + pacer.pauseMs > began + waitMs;
     const turn = isPausedTooLong ? undefined : await pacer.turn(this.call.target, { until, signal });
     try {
@@ -161,7 +154,7 @@ export class Attempt {
 
   /** True if the call would risk its place by waiting for the end of the client's pause. */
   #skipsPause(): boolean {
-    return this.#isPlaced && this.#parts.pacer.pauseMs > PLACED_PAUSE_MAX_MS;
+    return this.#isPlaced && this.#parts.pacer.pauseMs > limits.PLACED_PAUSE_MAX_MS;
   }
 
   #byMode(): Ungated | Wait {
@@ -171,7 +164,7 @@ export class Attempt {
   async #decide(pollMs: number, signal: AbortSignal, turn?: AskTurn): Promise<Terms | Wait> {
     const { outages, context, pacer } = this.#parts;
     const [askedAt, elapsed] = [now(), stopwatch()];
-    const askedMs = Math.min(Math.max(this.#windowMs, this.#parts.window.ms), WINDOW_MAX_MS);
+    const askedMs = Math.min(Math.max(this.#windowMs, this.#parts.window.ms), limits.WINDOW_MAX_MS);
     const received = await this.#ask(pollMs, askedMs, signal, turn);
     const reply = this.call.upstreams ? routedReply(received) : received;
     if (!isMissed(reply)) this.#heard(reply);
@@ -187,8 +180,8 @@ export class Attempt {
     }
     if (reply.kind === "busy") {
       context.warn("busy", `calls wait because of overload: ${reply.error.message}`);
-      const pauseMs = this.#skipsPause() ? jittered(PLACED_PAUSE_MAX_MS) : pacer.pauseMs;
-      const retryInMs = Math.max(pauseMs, Math.min(backoff(++this.#inARow.failures), BACKOFF_MAX_MS));
+      const pauseMs = this.#skipsPause() ? jittered(limits.PLACED_PAUSE_MAX_MS) : pacer.pauseMs;
+      const retryInMs = Math.max(pauseMs, Math.min(backoff(++this.#inARow.failures), limits.BACKOFF_MAX_MS));
       return { cause: "overloaded", retryInMs };
     }
     this.#lateGrant = undefined;
@@ -272,7 +265,7 @@ export class Attempt {
     if (lateMs <= granted.sendWithinMs) return granted;
     context.stats.late++;
     [this.#lateGrant, this.#windowMs] = [granted.grant, 2 * lateMs];
-    const isHopeless = ++this.#inARow.lates >= LATE_IN_A_ROW_MAX;
+    const isHopeless = ++this.#inARow.lates >= limits.LATE_IN_A_ROW_MAX;
     if (isHopeless) {
       const times = `${Math.round(lateMs)} ms, but calls must be sent within ${Math.round(granted.sendWithinMs)} ms`;
       context.warn("late", `answers take ${times}; the event loop is blocked, or the nodes are too far away`);

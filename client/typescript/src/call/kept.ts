@@ -5,16 +5,7 @@
 
 import type { Context } from "../context.js";
 import { InvalidError } from "../errors.js";
-import {
-  FIRST_TRIES_MAX,
-  KEPT_BYTES_MAX,
-  KEPT_EVERY_MS,
-  KEPT_FOR_MS,
-  KEPT_MAX,
-  PAUSE_MAX_MS,
-  REPEATS_MAX,
-  RETRY_MAX_MS,
-} from "../limits.js";
+import * as limits from "../limits.js";
 import { forReport, obviousVerdict } from "../provider/response.js";
 import type { Nodes } from "../transport/index.js";
 import { byteLength, textsOf, type Json } from "../util/index.js";
@@ -84,7 +75,7 @@ export class KeptReleases {
     if (this.#context.isStopped || !this.#nodes.level.isAtLeast5) return false;
     const ending = given && lasting(given);
     const bytes = byteLength(JSON.stringify([bare, ending]));
-    if (this.#count >= KEPT_MAX || this.#bytes + bytes > KEPT_BYTES_MAX) return false;
+    if (this.#count >= limits.KEPT_MAX || this.#bytes + bytes > limits.KEPT_BYTES_MAX) return false;
     const queue = this.#queues.get(target) ?? { target, releases: new Set(), failedAt: now() };
     this.#queues.set(target, queue);
     queue.releases.add({ bare, ending, endedAt, bytes });
@@ -109,8 +100,8 @@ export class KeptReleases {
   }
 
   #schedule(): void {
-    const pauseMs = Math.max(this.#notBefore - now(), 0) + jittered(KEPT_EVERY_MS);
-    this.#roundUntil = now() + pauseMs + 2 * RETRY_MAX_MS;
+    const pauseMs = Math.max(this.#notBefore - now(), 0) + jittered(limits.KEPT_EVERY_MS);
+    this.#roundUntil = now() + pauseMs + 2 * limits.RETRY_MAX_MS;
     this.#stopTimer?.();
     this.#stopTimer = after(pauseMs, () => void this.#round(), true);
   }
@@ -118,7 +109,7 @@ export class KeptReleases {
   /** Tries one release of each target. They share one pause, in which nothing keeps the process alive. */
   async #round(): Promise<void> {
     const stalled = [...this.#queues.values()].filter((it) => now() >= (it.sender?.until ?? -Infinity));
-    const tries = stalled.slice(0, FIRST_TRIES_MAX).map(async (queue) => {
+    const tries = stalled.slice(0, limits.FIRST_TRIES_MAX).map(async (queue) => {
       this.#queues.delete(queue.target);
       this.#queues.set(queue.target, queue);
       if (await this.#sendSome(queue, 1)) void this.#drain(queue);
@@ -132,12 +123,12 @@ export class KeptReleases {
   #drain(queue: Queue): Promise<void> {
     if (queue.sender && now() < queue.sender.until) return queue.sender.done;
     const send = async (): Promise<void> => {
-      for (let width = 1; await this.#sendSome(queue, width); width = Math.min(2 * width, REPEATS_MAX)) {
-        sender.until = now() + 2 * RETRY_MAX_MS;
+      for (let width = 1; await this.#sendSome(queue, width); width = Math.min(2 * width, limits.REPEATS_MAX)) {
+        sender.until = now() + 2 * limits.RETRY_MAX_MS;
       }
       if (queue.sender === sender) queue.sender = undefined;
     };
-    const sender = { done: send(), until: now() + 2 * RETRY_MAX_MS };
+    const sender = { done: send(), until: now() + 2 * limits.RETRY_MAX_MS };
     queue.sender = sender;
     return sender.done;
   }
@@ -147,7 +138,7 @@ export class KeptReleases {
     const tries: Promise<boolean>[] = [];
     for (const release of queue.releases) {
       if (tries.length === width || now() < this.#notBefore) break;
-      if (now() - release.endedAt < KEPT_FOR_MS) tries.push(this.#send(queue, release));
+      if (now() - release.endedAt < limits.KEPT_FOR_MS) tries.push(this.#send(queue, release));
       else this.#drop(queue, release, "no node has answered for 24 hours");
     }
     return tries.length > 0 && (await Promise.all(tries)).every(Boolean);
@@ -171,7 +162,7 @@ export class KeptReleases {
       } else this.#drop(queue, release, reply.error.message);
       return true;
     }
-    if (reply?.kind === "busy") this.#notBefore = now() + Math.min(reply.retryInMs, PAUSE_MAX_MS);
+    if (reply?.kind === "busy") this.#notBefore = now() + Math.min(reply.retryInMs, limits.PAUSE_MAX_MS);
     queue.failedAt = now();
     // One that no node takes must not hold up the others.
     if (queue.releases.delete(release)) queue.releases.add(release);

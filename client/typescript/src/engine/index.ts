@@ -13,16 +13,7 @@ import { Weir } from "../client.js";
 import { invalid, InvalidError, WeirError } from "../errors.js";
 import { slots } from "../fetch/index.js";
 import { layersOf, ownRefusalOf } from "../fetch/refusal.js";
-import {
-  DURATION_MAX_MS,
-  OUTAGE_MAX_MS,
-  SLEEP_MIN_MS,
-  SPENT_MAX,
-  TASK_PAUSE_MS,
-  UPSTREAMS_MAX,
-  VERDICT_MS,
-  WAIT_IN_PLACE_MS,
-} from "../limits.js";
+import * as limits from "../limits.js";
 import { MISSING, obviousVerdict, responseOfAnswer } from "../provider/response.js";
 import { Recent } from "../util/index.js";
 import * as check from "../util/check.js";
@@ -63,21 +54,21 @@ export class Engine {
   readonly #outageMaxMs: number;
   readonly #usage: EngineOptions["usage"];
   /** The 429s of each task that this process has seen. */
-  readonly #throttles = new Recent<number>(SPENT_MAX);
+  readonly #throttles = new Recent<number>(limits.SPENT_MAX);
   /** The upstreams that have not served each task in this process, which its next run avoids. */
-  readonly #failed = new Recent<readonly string[]>(SPENT_MAX);
+  readonly #failed = new Recent<readonly string[]>(limits.SPENT_MAX);
   /** Those among them for which the task's call is too large. */
-  readonly #tooSmall = new Recent<readonly string[]>(SPENT_MAX);
+  readonly #tooSmall = new Recent<readonly string[]>(limits.SPENT_MAX);
 
   /** `others` are the adapter's own options. */
   constructor(weir: Weir, options: EngineOptions, others: readonly string[]) {
     if (!(weir instanceof Weir)) throw invalid("weir", `must be a Weir, not ${check.shown(weir)}`);
     check.fields("the options", options, [...others, "waitInPlaceMs", "outageMaxMs", "usage"]);
     check.optional("usage", options.usage, check.callable);
-    const duration = check.range(0, DURATION_MAX_MS);
+    const duration = check.range(0, limits.DURATION_MAX_MS);
     [this.weir, this.#usage] = [weir, options.usage];
-    this.waitInPlaceMs = check.optional("waitInPlaceMs", options.waitInPlaceMs, duration) ?? WAIT_IN_PLACE_MS;
-    this.#outageMaxMs = check.optional("outageMaxMs", options.outageMaxMs, duration) ?? OUTAGE_MAX_MS;
+    this.waitInPlaceMs = check.optional("waitInPlaceMs", options.waitInPlaceMs, duration) ?? limits.WAIT_IN_PLACE_MS;
+    this.#outageMaxMs = check.optional("outageMaxMs", options.outageMaxMs, duration) ?? limits.OUTAGE_MAX_MS;
     slots.current = () => current.getStore();
   }
 
@@ -107,7 +98,7 @@ export class Engine {
       const misuse = slot.grant?.hasFailed ? undefined : grantMisuseIn(error);
       if (slot.grant && call && (await failed(slot, call, slot.grant, error)) === "too_large") {
         if (!this.#movesOn(task.key, call, slot.grant.upstream)) return { tooLarge: error };
-        slot.sleepAfterThrottle(SLEEP_MIN_MS);
+        slot.sleepAfterThrottle(limits.SLEEP_MIN_MS);
       }
       if (slot.sleep) return { sleep: slot.sleep };
       const refused = ownRefusalOf(error) ?? misuse;
@@ -137,7 +128,7 @@ export class Engine {
   #noteUpstream(key: string, upstream: string | undefined): void {
     if (upstream === undefined) return;
     const others = this.#failed.get(key)?.filter((it) => it !== upstream) ?? [];
-    this.#failed.set(key, [...others, upstream].slice(-UPSTREAMS_MAX));
+    this.#failed.set(key, [...others, upstream].slice(-limits.UPSTREAMS_MAX));
   }
 
   #endingOf(result: unknown): Ending {
@@ -181,9 +172,9 @@ async function failed(slot: TaskSlot, call: Gate, grant: Grant, error: unknown):
   const ending = isUnanswered ? { response: MISSING } : told;
   const released = grant.end(ending);
   if (!ending.response) return undefined;
-  const { verdict, retryInMs } = (await within(VERDICT_MS, released)) ?? obviousVerdict(ending.response);
+  const { verdict, retryInMs } = (await within(limits.VERDICT_MS, released)) ?? obviousVerdict(ending.response);
   if (verdict !== "throttled") return verdict;
   // The provider's wait concerns one upstream.
-  slot.sleepAfterThrottle(hasOther(call, upstream) ? SLEEP_MIN_MS : retryInMs || TASK_PAUSE_MS);
+  slot.sleepAfterThrottle(hasOther(call, upstream) ? limits.SLEEP_MIN_MS : retryInMs || limits.TASK_PAUSE_MS);
   return verdict;
 }

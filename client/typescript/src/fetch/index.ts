@@ -10,14 +10,7 @@ import type { Grant } from "../call/grant.js";
 import type { Weir } from "../client.js";
 import type { Context } from "../context.js";
 import { RejectedError, WeirError } from "../errors.js";
-import {
-  LATE_IN_A_ROW_MAX,
-  RESEND_PAUSE_MAX_MS,
-  RESEND_PAUSE_MS,
-  RESENDS_MAX,
-  RESERVED_PAUSE_MAX_MS,
-  RESERVED_PAUSE_MIN_MS,
-} from "../limits.js";
+import * as limits from "../limits.js";
 import { estimate } from "../provider/index.js";
 import { MISSING } from "../provider/response.js";
 import { abortable, jittered, now, sleep } from "../util/time.js";
@@ -103,8 +96,12 @@ async function exchange(weir: Weir, call: Call, reading: Reading, deadlineAt: ()
     // An SDK may know how to send its upload again.
     if (verdict !== "throttled" || !request.isRepeatable || !isWhole) return body.response(false);
     // The queue alone would not do: in an outage, or on one worker's word, the cluster holds nothing.
-    const pauseMs = retryInMs || jittered(RESEND_PAUSE_MS * 2 ** resends);
-    if (resends >= RESENDS_MAX || slot?.sleepsAfterThrottle(pauseMs) || pauseMs >= (leftMs() ?? RESEND_PAUSE_MAX_MS))
+    const pauseMs = retryInMs || jittered(limits.RESEND_PAUSE_MS * 2 ** resends);
+    if (
+      resends >= limits.RESENDS_MAX ||
+      slot?.sleepsAfterThrottle(pauseMs) ||
+      pauseMs >= (leftMs() ?? limits.RESEND_PAUSE_MAX_MS)
+    )
       return body.response(true);
     throttled = body;
     await sleep(pauseMs, signal);
@@ -128,10 +125,10 @@ async function admitted(weir: Weir, call: Call, { signal }: Seen, leftMs: () => 
       if (error.spent !== false) throw error.field === "deadlineMs" ? (refused ?? error) : error;
       refused = error;
       const pauseMs = Math.max(
-        jittered(Math.min(error.retryInMs ?? Infinity, RESERVED_PAUSE_MAX_MS)),
-        RESERVED_PAUSE_MIN_MS,
+        jittered(Math.min(error.retryInMs ?? Infinity, limits.RESERVED_PAUSE_MAX_MS)),
+        limits.RESERVED_PAUSE_MIN_MS,
       );
-      if (pauseMs >= (leftMs() ?? began + RESEND_PAUSE_MAX_MS - now())) throw error;
+      if (pauseMs >= (leftMs() ?? began + limits.RESEND_PAUSE_MAX_MS - now())) throw error;
       await sleep(pauseMs, signal);
     }
   }
@@ -141,7 +138,7 @@ async function admitted(weir: Weir, call: Call, { signal }: Seen, leftMs: () => 
 async function sentInTime(grant: Grant, reading: Reading): Promise<Body> {
   const { request, context } = reading;
   // A stream cannot be sent again.
-  for (let lates = 0; request.isRepeatable && lates < LATE_IN_A_ROW_MAX; lates++) {
+  for (let lates = 0; request.isRepeatable && lates < limits.LATE_IN_A_ROW_MAX; lates++) {
     try {
       return await sent(grant, reading, () => checked(request.url, () => grant.mayWrite(), request.send));
     } catch (error) {

@@ -1,16 +1,7 @@
 /** One silence of the cluster about one target. It reads no clock. */
 
 import { DeniedError } from "../errors.js";
-import {
-  CALM_MS,
-  IDLE_MS,
-  PROBE_EVERY_MS,
-  PROBES_TO_BEGIN,
-  RECENT_MS,
-  REFUSAL_STANDS_MS,
-  SILENCE_PARTS,
-  SILENT_NODES_MIN,
-} from "../limits.js";
+import * as limits from "../limits.js";
 import type { Settings } from "../options.js";
 
 interface Failure {
@@ -56,7 +47,7 @@ export class Breaker {
   }
 
   get #silentNodesMin(): number {
-    return Math.min(SILENT_NODES_MIN, this.#settings.servers.length);
+    return Math.min(limits.SILENT_NODES_MIN, this.#settings.servers.length);
   }
 
   /** Notes a request without an answer. That alone begins no outage, since the nodes may only be slow. */
@@ -68,7 +59,8 @@ export class Breaker {
   /** Notes that a quorum worked at `evidenceAt`. True if that is so recent that the silence begins anew. */
   lived(evidenceAt: number, at: number): boolean {
     this.since = Math.max(this.since, evidenceAt);
-    if (at - evidenceAt >= Math.max(this.#settings.ungatedAfterMs / SILENCE_PARTS, RECENT_MS)) return false;
+    if (at - evidenceAt >= Math.max(this.#settings.ungatedAfterMs / limits.SILENCE_PARTS, limits.RECENT_MS))
+      return false;
     this.#failures.clear();
     this.#failedProbes = 0;
     return true;
@@ -101,31 +93,31 @@ export class Breaker {
     // One node that hangs can use up all of the time, while the others would answer.
     const silentNodes = [...this.#failures.values()].filter((it) => this.#counts(it)).length;
     const areEnough = silentNodes >= this.#silentNodesMin;
-    if (++this.#failedProbes < PROBES_TO_BEGIN || !areEnough || at < this.dueAt || this.hasBegun) return false;
+    if (++this.#failedProbes < limits.PROBES_TO_BEGIN || !areEnough || at < this.dueAt || this.hasBegun) return false;
     return (this.hasBegun = true);
   }
 
   /** An outage needs fresh evidence. Where probes cannot run, as between the requests of an edge runtime, calls ask. */
   isOut(at: number): boolean {
-    return this.hasBegun && at - this.#missedAt < 2 * this.#settings.tryTimeoutMs + 3 * PROBE_EVERY_MS;
+    return this.hasBegun && at - this.#missedAt < 2 * this.#settings.tryTimeoutMs + 3 * limits.PROBE_EVERY_MS;
   }
 
   /** True if nothing has failed for so long that no call can be asking any more. */
   isCalm(at: number): boolean {
-    return at - this.#missedAt >= CALM_MS;
+    return at - this.#missedAt >= limits.CALM_MS;
   }
 
   isIdle(at: number): boolean {
-    return at - this.neededAt >= IDLE_MS;
+    return at - this.neededAt >= limits.IDLE_MS;
   }
 
   /** Misses that are far apart are separate silences. */
   isForgotten(at: number): boolean {
-    return at - this.#missedAt >= IDLE_MS && at >= (this.prober?.dueAt ?? at);
+    return at - this.#missedAt >= limits.IDLE_MS && at >= (this.prober?.dueAt ?? at);
   }
 
   /** The refusal that keeps this silence from letting calls through. */
   refusal(at: number): DeniedError | undefined {
-    return this.#refused && at - this.#refused.at < REFUSAL_STANDS_MS ? this.#refused.error : undefined;
+    return this.#refused && at - this.#refused.at < limits.REFUSAL_STANDS_MS ? this.#refused.error : undefined;
   }
 }

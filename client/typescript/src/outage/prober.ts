@@ -2,15 +2,7 @@
 
 import type { Named } from "../call/index.js";
 import type { Parts } from "../call/parts.js";
-import {
-  LOG_PROBE_EVERY,
-  PROBE_EVERY_MS,
-  PROBES_TO_END,
-  RECENT_MS,
-  REFUSED_WITHIN_MS,
-  SILENCE_PARTS,
-  STALL_MS,
-} from "../limits.js";
+import * as limits from "../limits.js";
 import type { NodeRequest } from "../transport/index.js";
 import { isMissed, type Reply } from "../transport/reply.js";
 import { numberOf } from "../util/index.js";
@@ -56,7 +48,7 @@ export class Prober {
 
   async #watchSilence(): Promise<void> {
     const [breaker, { ungatedAfterMs, tryTimeoutMs }] = [this.#breaker, this.#parts.context.settings];
-    const partMs = ungatedAfterMs / SILENCE_PARTS;
+    const partMs = ungatedAfterMs / limits.SILENCE_PARTS;
     for (let [probedAt, notBefore, hasFailed] = [breaker.since, 0, false]; !breaker.hasBegun && this.#isWanted();) {
       // After a failure the pause is shorter, since another node may know of a quorum, also behind the same address.
       const pauseMs = jittered(partMs) + (hasFailed ? 0 : partMs / 2);
@@ -68,12 +60,12 @@ export class Prober {
       const timeoutMs = Math.min(Math.max(breaker.dueAt - probedAt, tryTimeoutMs / 2), tryTimeoutMs);
       const [url, found] = await this.#probe(timeoutMs, false);
       if (!this.#isWanted()) return;
-      const isRefused = now() - probedAt < Math.min(REFUSED_WITHIN_MS, timeoutMs / 2);
+      const isRefused = now() - probedAt < Math.min(limits.REFUSED_WITHIN_MS, timeoutMs / 2);
       if (found.kind === "answer") {
         this.#parts.outages.answered(this.#call.target);
       } else if (found.kind === "evidence" && breaker.lived(found.at, now())) {
         if (breaker.isCalm(now())) this.#parts.outages.answered(this.#call.target, found.at);
-        notBefore = probedAt + RECENT_MS;
+        notBefore = probedAt + limits.RECENT_MS;
       } else if (!this.#wasStalled(probedAt + timeoutMs) && this.#failed(url, found, isRefused)) {
         this.#parts.outages.began(this.#call.target, breaker);
       }
@@ -83,11 +75,11 @@ export class Prober {
 
   async #watchOutage(): Promise<void> {
     const { tryTimeoutMs } = this.#parts.context.settings;
-    for (let [answers, probes] = [0, 1]; answers < PROBES_TO_END; probes++) {
+    for (let [answers, probes] = [0, 1]; answers < limits.PROBES_TO_END; probes++) {
       if (!this.#isWanted()) return;
-      await this.#pause(jittered(answers > 0 ? PROBE_EVERY_MS / 4 : 1.3 * PROBE_EVERY_MS));
+      await this.#pause(jittered(answers > 0 ? limits.PROBE_EVERY_MS / 4 : 1.3 * limits.PROBE_EVERY_MS));
       if (!this.#isWanted()) return;
-      const [url, found] = await this.#probe(tryTimeoutMs, answers > 0 || probes % LOG_PROBE_EVERY === 0);
+      const [url, found] = await this.#probe(tryTimeoutMs, answers > 0 || probes % limits.LOG_PROBE_EVERY === 0);
       const lives = found.kind === "answer" || (found.kind === "evidence" && this.#endsOutage(found.at));
       if (!lives) this.#failed(url, found);
       answers = lives ? answers + 1 : 0;
@@ -96,12 +88,12 @@ export class Prober {
   }
 
   #endsOutage(evidenceAt: number): boolean {
-    return now() - evidenceAt < Math.max(this.#parts.context.settings.ungatedAfterMs, RECENT_MS);
+    return now() - evidenceAt < Math.max(this.#parts.context.settings.ungatedAfterMs, limits.RECENT_MS);
   }
 
   async #pause(ms: number): Promise<void> {
     const until = now() + Math.max(ms, 0);
-    this.dueAt = until + 2 * this.#parts.context.settings.tryTimeoutMs + PROBE_EVERY_MS;
+    this.dueAt = until + 2 * this.#parts.context.settings.tryTimeoutMs + limits.PROBE_EVERY_MS;
     await sleep(ms, undefined, true);
     this.#wasStalled(until);
   }
@@ -109,8 +101,8 @@ export class Prober {
   /** True if this process has overslept a time, which is then left out of the silence. */
   #wasStalled(dueAt: number): boolean {
     const lateMs = now() - dueAt;
-    if (lateMs > STALL_MS) this.#breaker.stalled(lateMs, now());
-    return lateMs > STALL_MS;
+    if (lateMs > limits.STALL_MS) this.#breaker.stalled(lateMs, now());
+    return lateMs > limits.STALL_MS;
   }
 
   /** Moves on to the next node. True if the outage begins. */

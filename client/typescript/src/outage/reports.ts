@@ -5,15 +5,7 @@ import type { Ending } from "../call/release.js";
 import type { UngatedCall } from "../call/ticket.js";
 import type { Context } from "../context.js";
 import { InvalidError, WeirError } from "../errors.js";
-import {
-  DURATION_MAX_MS,
-  REPORT_BYTES_MAX,
-  REPORT_CALLS_MAX,
-  REPORT_EVERY_MS,
-  REPORT_PAUSE_MS,
-  UNGATED_MAX,
-  UNGATED_RESPONSE_BYTES_MAX,
-} from "../limits.js";
+import * as limits from "../limits.js";
 import { forReport, obviousUse, type ProviderResponse } from "../provider/response.js";
 import { isTransient, type Outbox, type Persistence } from "../transport/outbox.js";
 import { namesUnknownField, type FeatureLevel } from "../transport/reply.js";
@@ -62,7 +54,7 @@ class ReportedCall {
   /** `undefined` if an older cluster cannot be told of the call: it takes one report, and none of a call that was not sent. */
   fields(isForLevel5: boolean): Json | undefined {
     const { target, tenant, priority, labels, id, cost, costMax } = this.#call;
-    const ageMs = Math.min(Math.max(Math.floor(now() - this.#sentAt), 0), DURATION_MAX_MS);
+    const ageMs = Math.min(Math.max(Math.floor(now() - this.#sentAt), 0), limits.DURATION_MAX_MS);
     const common = { target, tenant, priority, labels, id, attempt: this.#attempt, age_ms: ageMs };
     if (isForLevel5) return { ...common, cost, cost_max: costMax, ...(this.#ending ?? { running: true }) };
     return this.#obviousUse && { ...common, actual: this.#obviousUse };
@@ -98,7 +90,7 @@ export class Reports {
   begin(named: Named, attempt: string): Ungated["end"] {
     const call = new ReportedCall(named, attempt, now());
     // A call that has ended cannot try again, so those that run get only half of the room.
-    if (this.#count < UNGATED_MAX / 2) this.#add(call);
+    if (this.#count < limits.UNGATED_MAX / 2) this.#add(call);
     return (ending) => this.#end(call, ending);
   }
 
@@ -125,11 +117,11 @@ export class Reports {
   #end(call: ReportedCall, ending: Ending): void {
     this.#remove(call);
     if (ending.outcome === "not_sent" && !call.mayBeBooked) return;
-    if (this.#count >= UNGATED_MAX) {
-      this.#lose(`${UNGATED_MAX} of them are waiting for the cluster already`);
+    if (this.#count >= limits.UNGATED_MAX) {
+      this.#lose(`${limits.UNGATED_MAX} of them are waiting for the cluster already`);
       return;
     }
-    if (!call.end(ending, UNGATED_RESPONSE_BYTES_MAX - this.#responseBytes)) {
+    if (!call.end(ending, limits.UNGATED_RESPONSE_BYTES_MAX - this.#responseBytes)) {
       this.#context.warn(
         "responses",
         "too many responses are waiting for the cluster, so further ungated calls get estimates",
@@ -145,7 +137,7 @@ export class Reports {
     backlog.calls.add(call);
     this.#count++;
     this.#responseBytes += call.responseBytes;
-    if (!this.#context.isStopped) this.#later(target, backlog, REPORT_PAUSE_MS);
+    if (!this.#context.isStopped) this.#later(target, backlog, limits.REPORT_PAUSE_MS);
     // A closed client starts no timer, but still reports a call that was running.
     else if (now() >= backlog.busyUntil) void this.#outbox.track(this.#drain(target, backlog, 0));
   }
@@ -164,7 +156,7 @@ export class Reports {
     if (!backlog) return;
     backlog.stopTimer?.();
     backlog.stopTimer = undefined;
-    this.#later(target, backlog, REPORT_PAUSE_MS);
+    this.#later(target, backlog, limits.REPORT_PAUSE_MS);
   }
 
   /** Tries to report all calls for this long, outage or not. One that is reported twice is charged once. */
@@ -180,18 +172,19 @@ export class Reports {
     if (backlog.stopTimer || this.#context.isStopped) return;
     const again = (): void => {
       backlog.stopTimer = undefined;
-      if (this.#mustWait(target) || now() < backlog.busyUntil) this.#later(target, backlog, 1.3 * REPORT_EVERY_MS);
+      if (this.#mustWait(target) || now() < backlog.busyUntil)
+        this.#later(target, backlog, 1.3 * limits.REPORT_EVERY_MS);
       else void this.#outbox.track(this.#drain(target, backlog));
     };
     // While the cluster is there, a program that simply ends still reports its calls.
-    backlog.stopTimer = after(jittered(longestMs), again, longestMs > REPORT_PAUSE_MS);
+    backlog.stopTimer = after(jittered(longestMs), again, longestMs > limits.REPORT_PAUSE_MS);
   }
 
   /** Sends one report, or with `forMs` all of them. */
   async #drain(target: string, backlog: Backlog, forMs?: number): Promise<void> {
     let isAnswered = true;
     while (isAnswered && backlog.calls.size > 0) {
-      backlog.busyUntil = now() + 2 * REPORT_EVERY_MS;
+      backlog.busyUntil = now() + 2 * limits.REPORT_EVERY_MS;
       const persistence = { forMs: forMs ?? 0, isBackground: true };
       isAnswered =
         (this.#level.isKnown || !(await this.#outbox.learnLevel(target, persistence))) &&
@@ -199,7 +192,8 @@ export class Reports {
       if (forMs === undefined) break;
     }
     backlog.busyUntil = 0;
-    if (backlog.calls.size > 0) this.#later(target, backlog, isAnswered ? REPORT_PAUSE_MS : 1.3 * REPORT_EVERY_MS);
+    if (backlog.calls.size > 0)
+      this.#later(target, backlog, isAnswered ? limits.REPORT_PAUSE_MS : 1.3 * limits.REPORT_EVERY_MS);
     else if (this.#backlogs.get(target) === backlog) this.#backlogs.delete(target);
   }
 
@@ -249,7 +243,7 @@ export class Reports {
         continue;
       }
       bytes += byteLength(JSON.stringify(fields));
-      if (batch.size === REPORT_CALLS_MAX || bytes > REPORT_BYTES_MAX) break;
+      if (batch.size === limits.REPORT_CALLS_MAX || bytes > limits.REPORT_BYTES_MAX) break;
       call.mayBeBooked = true;
       batch.set(call, fields);
     }

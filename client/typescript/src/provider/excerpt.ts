@@ -1,15 +1,6 @@
 /** Builds a small copy of a usage object or an error from its tokens, with only what may reach Weir. */
 
-import {
-  ERROR_DEPTH_MAX,
-  ERROR_TEXT_BYTES_MAX,
-  FIELD_CHARS_MAX,
-  TEXT_CHARS_MAX,
-  USAGE_BYTES_MAX,
-  USAGE_DEPTH_MAX,
-  USAGE_TEXT_BYTES_MAX,
-  USAGE_TOTALS_BYTES,
-} from "../limits.js";
+import * as limits from "../limits.js";
 import { byteLength, parsed, type Json } from "../util/index.js";
 import { unescaped, type Token } from "./lexer.js";
 import { isEcho, isWord, mayHoldText, message, namesTier, tierIn, withoutKeys } from "./redact.js";
@@ -36,9 +27,9 @@ export class Excerpt {
   /** Begins inside an object. That of `tools` will become a field of the usage. */
   constructor(subject: "usage" | "tools" | "error", keepsQuotes: boolean) {
     [this.isUsage, this.#keepsQuotes] = [subject !== "error", keepsQuotes];
-    this.#usageDepthMax = USAGE_DEPTH_MAX - Number(subject === "tools");
+    this.#usageDepthMax = limits.USAGE_DEPTH_MAX - Number(subject === "tools");
     // An error gets another object around it.
-    this.#room = this.isUsage ? USAGE_BYTES_MAX - 2 : ERROR_TEXT_BYTES_MAX - 16;
+    this.#room = this.isUsage ? limits.USAGE_BYTES_MAX - 2 : limits.ERROR_TEXT_BYTES_MAX - 16;
   }
 
   /** True if the next `close` ends it. */
@@ -48,12 +39,12 @@ export class Excerpt {
 
   take(token: Token, raw: string): boolean {
     if (token === "{" || token === "[") return this.#enter(token);
-    if (token === "key") this.#key = unescaped(raw.slice(0, FIELD_CHARS_MAX));
+    if (token === "key") this.#key = unescaped(raw.slice(0, limits.FIELD_CHARS_MAX));
     else if (token === "close") this.#leave();
     else if (token === "atom") this.#atom(parsed(raw));
     else if (this.isUsage) this.#word(unescaped(raw));
     else if (mayHoldText(this.#key)) {
-      this.#add(message(unescaped(raw), this.#keepsQuotes, raw.length >= TEXT_CHARS_MAX));
+      this.#add(message(unescaped(raw), this.#keepsQuotes, raw.length >= limits.TEXT_CHARS_MAX));
     }
     return true;
   }
@@ -71,13 +62,13 @@ export class Excerpt {
   }
 
   #word(text: string): void {
-    const word = namesTier(this.#key) ? (tierIn(text, USAGE_TEXT_BYTES_MAX) ?? "") : text;
-    if (isWord(word, USAGE_TEXT_BYTES_MAX)) this.#add(word);
+    const word = namesTier(this.#key) ? (tierIn(text, limits.USAGE_TEXT_BYTES_MAX) ?? "") : text;
+    if (isWord(word, limits.USAGE_TEXT_BYTES_MAX)) this.#add(word);
   }
 
   #enter(token: "{" | "["): boolean {
     const depth = this.#open.length + 1;
-    const isWanted = this.isUsage ? depth < this.#usageDepthMax : depth < ERROR_DEPTH_MAX && !isEcho(this.#key);
+    const isWanted = this.isUsage ? depth < this.#usageDepthMax : depth < limits.ERROR_DEPTH_MAX && !isEcho(this.#key);
     if (!isWanted || !this.#pay(2)) return false;
     this.#open.push({ key: this.#key, value: token === "{" ? emptyObject() : [] });
     return true;
@@ -102,7 +93,7 @@ export class Excerpt {
 
   #pay(valueBytes: number): boolean {
     const price = this.#price(valueBytes);
-    const fits = price <= this.#room - (this.isUsage && !this.isAtTop() ? USAGE_TOTALS_BYTES : 0);
+    const fits = price <= this.#room - (this.isUsage && !this.isAtTop() ? limits.USAGE_TOTALS_BYTES : 0);
     if (fits) this.#room -= price;
     else this.isCut = true;
     return fits;

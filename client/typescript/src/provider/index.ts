@@ -9,15 +9,7 @@
 
 import { ATTACHMENT_TOKENS, ESTIMATE_TOKENS_MAX, NAME_BYTES_MAX, OUTPUT_TOKENS_DEFAULT } from "../limits.js";
 import { cut } from "../util/index.js";
-import {
-  countsReservations,
-  generatesNothing,
-  githubResourceOf,
-  modelOf,
-  profileOf,
-  takesMedia,
-  workOf,
-} from "./endpoint.js";
+import * as endpoint from "./endpoint.js";
 import { readBody, readForm, type RequestBody } from "./request-body.js";
 
 export interface Estimate {
@@ -37,22 +29,23 @@ export function estimate(
   content: Uint8Array | FormData,
   method = "POST",
 ): Estimate {
-  const [provider, [path = "", query = ""]] = [profileOf(host) ?? host, pathAndQuery.split("?")];
+  const [provider, [path = "", query = ""]] = [endpoint.profileOf(host) ?? host, pathAndQuery.split("?")];
   const bare = (model?: string): Estimate => ({
     labels: { provider: label(provider), model: label(model) },
     cost: { requests: 1 },
     costMax: {},
     answers: 1,
-    generatesNothing: !model && provider !== "github" && generatesNothing(method, path),
+    generatesNothing: !model && provider !== "github" && endpoint.generatesNothing(method, path),
   });
-  if (provider === "github") return bare(githubResourceOf(path));
-  if (workOf(path) === "counts") return bare();
-  const inPath = modelOf(path, query);
+  if (provider === "github") return bare(endpoint.githubResourceOf(path));
+  if (endpoint.workOf(path) === "counts") return bare();
+  const inPath = endpoint.modelOf(path, query);
   const body =
-    ("getAll" in content ? undefined : readBody(content)) ?? (takesMedia(path) ? readForm(content) : undefined);
+    ("getAll" in content ? undefined : readBody(content)) ??
+    (endpoint.takesMedia(path) ? readForm(content) : undefined);
   // Other APIs have fields named `model` too, and each value would get an account.
   const isForModel =
-    inPath !== undefined || (body?.hasPrompt && (body.model !== undefined || workOf(path) === "generates"));
+    inPath !== undefined || (body?.hasPrompt && (body.model !== undefined || endpoint.workOf(path) === "generates"));
   if (!body || !isForModel) return bare(inPath);
   const model = inPath ?? (provider === "gemini" ? body.model?.replace(/^models\//, "") : body.model);
   const found = { ...bare(model), answers: body.answers ?? 1, generatesNothing: false };
@@ -68,10 +61,11 @@ function tokensOf(body: RequestBody, path: string, provider: string, model: stri
   const textMax = Math.ceil(body.textBytes / (provider === "anthropic" || model.includes("claude") ? 2 : 4));
   const inputMax = Math.min(textMax + body.tokenIds + body.attachments * ATTACHMENT_TOKENS, ESTIMATE_TOKENS_MAX);
   const asked = (body.outputMax ?? OUTPUT_TOKENS_DEFAULT) * (body.answers ?? 1);
-  const outputMax = workOf(path) === "reads" || model.includes("embed") ? 0 : Math.min(asked, ESTIMATE_TOKENS_MAX);
+  const outputMax =
+    endpoint.workOf(path) === "reads" || model.includes("embed") ? 0 : Math.min(asked, ESTIMATE_TOKENS_MAX);
   // No usage will correct such a stream, so without its output it would be nearly free under a tenant's quota.
   const keepsEstimate = body.isStream && !body.includesUsage && path.endsWith("/completions");
-  const isUnreserved = body.outputMax === undefined && countsReservations(provider) && !keepsEstimate;
+  const isUnreserved = body.outputMax === undefined && endpoint.countsReservations(provider) && !keepsEstimate;
   // Cached tokens may count for nothing, so that a prompt can be larger than the limit.
   const least = body.isCached
     ? Math.max(Math.floor(body.uncachedBytes / 8), 1)

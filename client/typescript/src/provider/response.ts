@@ -1,16 +1,7 @@
 /** A provider's response, reduced to what concerns limits. */
 
 import type { Verdict } from "../call/release.js";
-import {
-  DIMENSIONS_MAX,
-  DURATION_MAX_MS,
-  HEADER_NAME_BYTES_MAX,
-  HEADER_VALUE_BYTES_MAX,
-  HEADERS_MAX,
-  NAME_BYTES_MAX,
-  OLD_USAGE_BYTES_MAX,
-  UNITS_MAX,
-} from "../limits.js";
+import * as limits from "../limits.js";
 import { byteLength, isObject, listOf, numberOf, objectOf, parsed, utf8, type Json } from "../util/index.js";
 import { countsTokens, isAboutLimits, tierIn, withoutKeys } from "./redact.js";
 import { Scanner, type Found } from "./scanner.js";
@@ -34,7 +25,7 @@ export const LEFT: ProviderResponse = { ...MISSING, error: "caller_left" };
 export function forOlderCluster(response: ProviderResponse): ProviderResponse {
   const { status, headers, headers_after_ms, error, partial } = response;
   const usage = objectOf(parsed(response.usage ?? ""));
-  shrink(usage, OLD_USAGE_BYTES_MAX);
+  shrink(usage, limits.OLD_USAGE_BYTES_MAX);
   return { status, headers, headers_after_ms, error, partial, usage: usageText(usage) };
 }
 
@@ -54,18 +45,18 @@ export function headersOf(all: Iterable<[string, unknown]>): Record<string, stri
   for (const [given, value] of all) {
     const name = given.toLowerCase();
     if (typeof value !== "string" || (name !== "date" && !isAboutLimits(name) && !countsTokens(name))) continue;
-    if (name.length <= HEADER_NAME_BYTES_MAX && byteLength(value) <= HEADER_VALUE_BYTES_MAX) {
+    if (name.length <= limits.HEADER_NAME_BYTES_MAX && byteLength(value) <= limits.HEADER_VALUE_BYTES_MAX) {
       kept.push([name, withoutKeys(value.trim())]);
     }
   }
   // The last by name go, so that `date` and `retry-after` outlast those that begin with `x-`.
-  return Object.fromEntries(kept.sort(([a], [b]) => (a < b ? -1 : 1)).slice(0, HEADERS_MAX));
+  return Object.fromEntries(kept.sort(([a], [b]) => (a < b ? -1 : 1)).slice(0, limits.HEADERS_MAX));
 }
 
 /** The service tier that a header names, as Bedrock's `invoke` does. */
 export function tierOf(headers: Iterable<[string, string]>): string | undefined {
   const named = [...headers].filter(([name]) => name.endsWith("service-tier"));
-  return named.map(([, value]) => tierIn(value, NAME_BYTES_MAX)).findLast(Boolean);
+  return named.map(([, value]) => tierIn(value, limits.NAME_BYTES_MAX)).findLast(Boolean);
 }
 
 function scanned(status: number, body: unknown): Found {
@@ -152,7 +143,7 @@ function retryAfterMs(headers: Readonly<Record<string, string>>): number | undef
   const [after = "", afterMs = "", date = ""] = [headers["retry-after"], headers["retry-after-ms"], headers.date];
   const waits = [Number(afterMs || NaN), Number(after || NaN) * 1000, Date.parse(after) - Date.parse(date)];
   const ms = waits.find((it) => it >= 0);
-  return ms === undefined ? undefined : Math.min(ms, DURATION_MAX_MS);
+  return ms === undefined ? undefined : Math.min(ms, limits.DURATION_MAX_MS);
 }
 
 /** For a cluster before feature level 5: the response's usage, within the dimensions that a report can have beside the charged ones. */
@@ -165,8 +156,8 @@ export function obviousUse(
   const actual: Record<string, number> = {};
   for (const [name, units] of Object.entries(used)) {
     const charge = charged[name];
-    if (charge !== undefined || (units > 0 && Object.keys({ ...charged, ...actual }).length < DIMENSIONS_MAX)) {
-      actual[name] = Math.min(Math.max(units, response.partial ? (charge ?? 0) : 0), UNITS_MAX);
+    if (charge !== undefined || (units > 0 && Object.keys({ ...charged, ...actual }).length < limits.DIMENSIONS_MAX)) {
+      actual[name] = Math.min(Math.max(units, response.partial ? (charge ?? 0) : 0), limits.UNITS_MAX);
     }
   }
   return actual;

@@ -4,19 +4,7 @@
  */
 
 import type { Context } from "../context.js";
-import {
-  ANSWER_BYTES_MAX,
-  BACKOFF_LONG_MS,
-  BACKOFF_MAX_MS,
-  BACKOFF_MIN_MS,
-  LINGER_MS,
-  LINGERING_MAX,
-  RETURN_AFTER_MS,
-  SLOW_COUNTS_FOR_MS,
-  SLOW_TRY_MAX_MS,
-  STALL_MS,
-  SUSPECT_MS,
-} from "../limits.js";
+import * as limits from "../limits.js";
 import type { Json } from "../util/index.js";
 import { after, jittered, now, onAbort } from "../util/time.js";
 import { failureOf, FeatureLevel, isMissed, replyOf, type Reply } from "./reply.js";
@@ -45,8 +33,8 @@ export interface NodeRequest {
 
 /** The pause after so many failures in a row. It stays short for as long as an election may take. */
 export function backoff(failures: number): number {
-  const longest = Math.min(BACKOFF_MAX_MS * 2 ** Math.max(failures - 16, 0), BACKOFF_LONG_MS);
-  return jittered(Math.min(BACKOFF_MIN_MS * 2 ** (failures - 1), longest));
+  const longest = Math.min(limits.BACKOFF_MAX_MS * 2 ** Math.max(failures - 16, 0), limits.BACKOFF_LONG_MS);
+  return jittered(Math.min(limits.BACKOFF_MIN_MS * 2 ** (failures - 1), longest));
 }
 
 interface Node {
@@ -96,7 +84,7 @@ export class Nodes {
       this.#measure(now() - sentAt - waitMs);
       request.onLate?.(late);
     };
-    const slowMs = sentAt < this.#slowUntil + SLOW_COUNTS_FOR_MS ? this.#slowMs : 0;
+    const slowMs = sentAt < this.#slowUntil + limits.SLOW_COUNTS_FOR_MS ? this.#slowMs : 0;
     const timeoutMs = waitMs + Math.max(this.#context.settings.tryTimeoutMs, slowMs);
     const reply = await this.#try(node, { ...request, onLate }, timeoutMs);
     if (!isMissed(reply) && reply.kind !== "busy") this.#measure(now() - sentAt - waitMs);
@@ -111,7 +99,7 @@ export class Nodes {
 
   /** Notes how long an answer has taken, beyond its wait. */
   #measure(tookMs: number): void {
-    const neededMs = tookMs > this.#context.settings.tryTimeoutMs ? Math.min(2 * tookMs, SLOW_TRY_MAX_MS) : 0;
+    const neededMs = tookMs > this.#context.settings.tryTimeoutMs ? Math.min(2 * tookMs, limits.SLOW_TRY_MAX_MS) : 0;
     if (neededMs < this.#slowMs && now() < this.#slowUntil) return;
     [this.#slowMs, this.#slowUntil] = [neededMs, now() + neededMs];
   }
@@ -142,7 +130,7 @@ export class Nodes {
     if (controller.signal.aborted && (!reply || isMissed(reply))) request.signal?.throwIfAborted();
     if (reply) return reply;
     // Another try costs a whole timeout at a node that hangs, and nothing at one that refuses connections.
-    node.suspectUntil = now() + SUSPECT_MS;
+    node.suspectUntil = now() + limits.SUSPECT_MS;
     if (request.closesAtTimeout || this.#context.isStopped) controller.abort();
     else void linger(node, controller, exchange).then((late) => late && request.onLate?.(late));
     const when = request.interruption?.aborted ? "so far" : `within ${Math.round(timeoutMs)} ms`;
@@ -153,7 +141,7 @@ export class Nodes {
   #choose(): Node {
     const at = now();
     const [first] = this.#nodes;
-    if (first && Number.isFinite(first.failedAt) && at - first.failedAt > RETURN_AFTER_MS) {
+    if (first && Number.isFinite(first.failedAt) && at - first.failedAt > limits.RETURN_AFTER_MS) {
       // It is the nearest. One request finds out whether it is back.
       first.failedAt = at;
       return first;
@@ -184,12 +172,12 @@ export class Nodes {
 
 /** Over HTTP/1.1, giving up a request closes its connection, and a slow node would then have to accept another. */
 async function linger(node: Node, controller: AbortController, exchange: Promise<Reply>): Promise<Reply | undefined> {
-  if (node.lingering.size >= LINGERING_MAX) {
+  if (node.lingering.size >= limits.LINGERING_MAX) {
     controller.abort();
     return undefined;
   }
   node.lingering.add(controller);
-  const stopTimer = after(LINGER_MS, () => controller.abort(), true);
+  const stopTimer = after(limits.LINGER_MS, () => controller.abort(), true);
   const reply = await exchange;
   stopTimer();
   node.lingering.delete(controller);
@@ -201,7 +189,7 @@ function timeout(ms: number, then: () => void): () => void {
   const arm = (leftMs: number, extensions: number): (() => void) => {
     const due = now() + leftMs;
     return after(leftMs, () => {
-      if (now() - due > STALL_MS && extensions > 0) stop = arm(STALL_MS, extensions - 1);
+      if (now() - due > limits.STALL_MS && extensions > 0) stop = arm(limits.STALL_MS, extensions - 1);
       else then();
     });
   };
@@ -215,9 +203,9 @@ async function textOf(response: Response): Promise<string> {
   const [reader, decoder] = [body.getReader(), new TextDecoder()];
   let [text, bytes] = ["", 0];
   for (let next = await reader.read(); !next.done; next = await reader.read()) {
-    if ((bytes += next.value.length) > ANSWER_BYTES_MAX) {
+    if ((bytes += next.value.length) > limits.ANSWER_BYTES_MAX) {
       await reader.cancel();
-      throw new Error(`the answer has more than ${ANSWER_BYTES_MAX} bytes`);
+      throw new Error(`the answer has more than ${limits.ANSWER_BYTES_MAX} bytes`);
     }
     text += decoder.decode(next.value, { stream: true });
   }

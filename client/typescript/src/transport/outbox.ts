@@ -1,14 +1,7 @@
 /** Requests that are repeated until a node answers, and the means to wait for them. */
 
 import { DeniedError, UnavailableError, WeirError } from "../errors.js";
-import {
-  BACKOFF_LONG_MS,
-  BACKOFF_MAX_MS,
-  DELIVERIES_MAX,
-  FIRST_TRIES_MAX,
-  REPEATS_MAX,
-  RETRY_MAX_MS,
-} from "../limits.js";
+import * as limits from "../limits.js";
 import type { Json } from "../util/index.js";
 import { jittered, now, onAbort, sleep, within } from "../util/time.js";
 import { backoff, type NodeRequest, type Nodes } from "./index.js";
@@ -71,9 +64,13 @@ export class Outbox {
   }
 
   async #repeat(request: NodeRequest, persistence: Persistence): Promise<Json | WeirError> {
-    const { forMs = RETRY_MAX_MS, isBackground = false } = persistence;
+    const { forMs = limits.RETRY_MAX_MS, isBackground = false } = persistence;
     const [{ signal }, began] = [request, now()];
-    let reply: Reply = { kind: "busy", retryInMs: BACKOFF_MAX_MS, error: new Error("too many requests are under way") };
+    let reply: Reply = {
+      kind: "busy",
+      retryInMs: limits.BACKOFF_MAX_MS,
+      error: new Error("too many requests are under way"),
+    };
     let refusal: WeirError | undefined;
     for (let tries = 1; ; tries++) {
       const turns = this.#turnsOf(request, tries);
@@ -105,9 +102,9 @@ export class Outbox {
   }
 
   #turnsOf(request: NodeRequest, tries: number): Turns {
-    const [kind, width] = tries === 1 ? ["first", FIRST_TRIES_MAX] : ["repeat", REPEATS_MAX];
+    const [kind, width] = tries === 1 ? ["first", limits.FIRST_TRIES_MAX] : ["repeat", limits.REPEATS_MAX];
     const lane = `${kind} ${request.path.replace(/\?.*/, "")}`;
-    const turns = this.#lanes.get(lane) ?? new Turns(width, 2 * this.#tryTimeoutMs + BACKOFF_LONG_MS);
+    const turns = this.#lanes.get(lane) ?? new Turns(width, 2 * this.#tryTimeoutMs + limits.BACKOFF_LONG_MS);
     this.#lanes.set(lane, turns);
     return turns;
   }
@@ -115,7 +112,7 @@ export class Outbox {
   /** True if no more work should begin. */
   isFull(): boolean {
     forgetDropped(this.#pending);
-    return this.#pending.size >= DELIVERIES_MAX;
+    return this.#pending.size >= limits.DELIVERIES_MAX;
   }
 
   /** Makes `flush` wait for this. */
@@ -141,7 +138,7 @@ export class Outbox {
 /** An edge runtime drops what a request left unfinished. That must not fill the outbox for ever. */
 function forgetDropped(beginnings: Map<unknown, number>): void {
   for (const [work, began] of beginnings) {
-    if (now() - began < 6 * RETRY_MAX_MS) break;
+    if (now() - began < 6 * limits.RETRY_MAX_MS) break;
     beginnings.delete(work);
   }
 }
