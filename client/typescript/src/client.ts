@@ -1,9 +1,9 @@
 /** The client that programs use. */
 
-import { checked, checkLabels, type Call, type Deferred } from "./call/index.js";
 import { Attempt, type Terms } from "./call/attempt.js";
 import { endingOfError } from "./call/failure.js";
 import { Grant } from "./call/grant.js";
+import { checked, checkLabels, type Call, type Deferred } from "./call/index.js";
 import { Parts } from "./call/parts.js";
 import { endingOf, release, warnOfUnused, type Released, type Result } from "./call/release.js";
 import { Running } from "./call/running.js";
@@ -14,8 +14,8 @@ import { gatedFetch, grantedFetch, type FetchOptions } from "./fetch/index.js";
 import { CORRECTS_FOR_MS, DURATION_MAX_MS, FLUSH_MS, RETRY_MAX_MS, TIMER_MAX_MS, UNGATED_AFTER_MS } from "./limits.js";
 import { settingsOf, type Options } from "./options.js";
 import { quotaOf, type Quota } from "./quota.js";
-import type { Json } from "./util/index.js";
 import * as check from "./util/check.js";
+import type { Json } from "./util/index.js";
 import { onAbort } from "./util/time.js";
 
 export interface AdmitOptions {

@@ -6,7 +6,8 @@
 import type { Context } from "../context.js";
 import { InvalidError } from "../errors.js";
 import * as limits from "../limits.js";
-import { forReport, obviousVerdict } from "../provider/response.js";
+import { obviousVerdict } from "../provider/obvious.js";
+import { forReport } from "../provider/response.js";
 import type { Nodes } from "../transport/index.js";
 import { byteLength, textsOf, type Json } from "../util/index.js";
 import { after, jittered, now } from "../util/time.js";

@@ -2,19 +2,13 @@
 
 import { invalid, InvalidError, WeirError } from "../errors.js";
 import { DURATION_MAX_MS } from "../limits.js";
-import {
-  errorOf,
-  forOlderCluster,
-  foundInUsage,
-  MISSING,
-  obviousVerdict,
-  type ProviderResponse,
-} from "../provider/response.js";
+import { obviousVerdict } from "../provider/obvious.js";
+import { errorOf, forOlderCluster, foundInUsage, MISSING, type ProviderResponse } from "../provider/response.js";
 import type { Found } from "../provider/scanner.js";
 import { isTransient } from "../transport/outbox.js";
 import { namesUnknownField } from "../transport/reply.js";
-import { numberOf, textOf, textsOf, type Json } from "../util/index.js";
 import * as check from "../util/check.js";
+import { numberOf, textOf, textsOf, type Json } from "../util/index.js";
 import { now } from "../util/time.js";
 import type { Units } from "./index.js";
 import type { Parts } from "./parts.js";
@@ -158,8 +152,6 @@ export function warnOfUnused({ context, nodes }: Parts, { actual, model, service
   }
 }
 
-const PATH = "/v1/release";
-
 /** What is released. Another process than the call's knows only the grant. */
 export interface Held {
   readonly grant: string;
@@ -179,7 +171,7 @@ export async function release(parts: Parts, { grant, target, lateMs }: Held, end
   if (answer instanceof InvalidError) {
     context.warn("result", `a call keeps its estimate, because its result was refused: ${answer.message}`);
     // Its slots must be freed all the same. A call that has ended before stays open for a better result.
-    if (target !== undefined) answer = await outbox.deliver({ path: PATH, body: bare });
+    if (target !== undefined) answer = await send(parts, bare);
   }
   const obvious = response && obviousVerdict(response);
   if (answer instanceof WeirError) {
@@ -210,18 +202,19 @@ export async function release(parts: Parts, { grant, target, lateMs }: Held, end
   };
 }
 
+function send({ outbox }: Parts, body: Json): Promise<Json | WeirError> {
+  return outbox.deliver({ path: "/v1/release", body });
+}
+
 /** Sends all of the ending that the cluster takes. */
-async function sendWhole({ outbox, nodes }: Parts, bare: Json, ending: Ending): Promise<Json | WeirError> {
-  const [{ level }, { actual, response, connectionFailed }] = [nodes, ending];
+async function sendWhole(parts: Parts, bare: Json, ending: Ending): Promise<Json | WeirError> {
+  const [{ level }, { actual, response, connectionFailed }] = [parts.nodes, ending];
   const body = { ...bare, actual, retry_after_ms: ending.retryAfterMs, throttled_dimension: ending.throttledDimension };
   // The level is unknown only to a process that has nothing but a handle, and may not ask for it.
   if ((response ?? connectionFailed) && (level.isAtLeast5 || !level.isKnown)) {
-    const answer = await outbox.deliver({
-      path: PATH,
-      body: { ...body, response, connection_failed: connectionFailed },
-    });
+    const answer = await send(parts, { ...body, response, connection_failed: connectionFailed });
     if (!namesUnknownField(answer)) return answer;
     level.lower();
   }
-  return outbox.deliver({ path: PATH, body: { ...body, response: response && forOlderCluster(response) } });
+  return send(parts, { ...body, response: response && forOlderCluster(response) });
 }

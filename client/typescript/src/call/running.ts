@@ -2,7 +2,8 @@
 
 import { WeirError } from "../errors.js";
 import { EXTEND_EVERY_MS, RETRY_MAX_MS, SEND_SPREAD_USUAL_MS, WINDOW_MIN_MS } from "../limits.js";
-import { LEFT, obviousVerdict } from "../provider/response.js";
+import { obviousVerdict } from "../provider/obvious.js";
+import { LEFT } from "../provider/response.js";
 import { after } from "../util/time.js";
 import type { Attempt, Granted, Terms } from "./attempt.js";
 import type { Parts } from "./parts.js";

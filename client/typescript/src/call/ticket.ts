@@ -1,8 +1,8 @@
 /** The client's own tickets and handles, with which any process takes a call up. Unlike a node's, they serve in an outage. */
 
 import { invalid } from "../errors.js";
-import { decoded, encoded, listOf, numberOf, textOf } from "../util/index.js";
 import { shown } from "../util/check.js";
+import { decoded, encoded, listOf, numberOf, textOf } from "../util/index.js";
 import { checked, type Call, type Named } from "./index.js";
 import type { Asked } from "./trail.js";
 

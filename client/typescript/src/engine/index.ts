@@ -4,9 +4,9 @@
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import { checked, type Call, type Units } from "../call/index.js";
 import { endingOfError } from "../call/failure.js";
 import type { Grant } from "../call/grant.js";
+import { checked, type Call, type Units } from "../call/index.js";
 import { endingOf, type Ending, type Verdict } from "../call/release.js";
 import { hasOther, ROUTING_FIELDS } from "../call/routing.js";
 import { Weir } from "../client.js";
@@ -14,9 +14,10 @@ import { invalid, InvalidError, WeirError } from "../errors.js";
 import { slots } from "../fetch/index.js";
 import { layersOf, ownRefusalOf } from "../fetch/refusal.js";
 import * as limits from "../limits.js";
-import { MISSING, obviousVerdict, responseOfAnswer } from "../provider/response.js";
-import { Recent } from "../util/index.js";
+import { obviousVerdict } from "../provider/obvious.js";
+import { MISSING, responseOfAnswer } from "../provider/response.js";
 import * as check from "../util/check.js";
+import { Recent } from "../util/index.js";
 import { within } from "../util/time.js";
 import { TaskSlot, type Sleep, type Task } from "./task-slot.js";
 

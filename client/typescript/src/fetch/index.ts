@@ -4,9 +4,9 @@
  * response ends. A call that Weir does not admit gets a `refusal`. The `fetch` for a grant only sends and releases.
  */
 
-import type { Call } from "../call/index.js";
 import { isUnanswered, unsentOf } from "../call/failure.js";
 import type { Grant } from "../call/grant.js";
+import type { Call } from "../call/index.js";
 import type { Weir } from "../client.js";
 import type { Context } from "../context.js";
 import { RejectedError, WeirError } from "../errors.js";

@@ -2,10 +2,10 @@
 
 import { checkLabels, type Call, type Units } from "../call/index.js";
 import { DURATION_MAX_MS, FORM_AHEAD_BYTES_MAX, FORM_AHEAD_MS, LABELS_MAX } from "../limits.js";
-import { estimate } from "../provider/index.js";
 import { takesMedia } from "../provider/endpoint.js";
-import { own, utf8 } from "../util/index.js";
+import { estimate } from "../provider/index.js";
 import * as check from "../util/check.js";
+import { own, utf8 } from "../util/index.js";
 import { abortable, now, within } from "../util/time.js";
 
 /** What a function that computes a cost gets to see. */
@@ -142,12 +142,13 @@ async function readAhead(
   // A response turns every kind of body that `fetch` takes into a stream of bytes.
   const reader = (new Response(body as Blob).body as ReadableStream<Uint8Array>).getReader();
   const [chunks, until] = [[] as Uint8Array[], now() + FORM_AHEAD_MS];
+  const joined = async (): Promise<Uint8Array> => new Uint8Array(await new Blob(chunks.splice(0)).arrayBuffer());
   let next = reader.read();
   for (let bytes = 0; bytes < FORM_AHEAD_BYTES_MAX && now() < until; next = reader.read()) {
     const read = await abortable(within(until - now(), next), signal);
     if (!read) break;
     if (read.done) {
-      const whole = joined(chunks);
+      const whole = await joined();
       return { start: whole, body: whole };
     }
     chunks.push(read.value);
@@ -155,7 +156,7 @@ async function readAhead(
   }
   // An error of the read that is under way reaches whoever pulls it, and the call may never be sent.
   next.catch(() => undefined);
-  const start = joined(chunks);
+  const start = await joined();
   const unread = [...(start.length > 0 ? [{ done: false as const, value: start }] : []), next];
   const pull = async (controller: ReadableStreamDefaultController<Uint8Array>): Promise<void> => {
     const read = await (unread.shift() ?? reader.read());
@@ -163,14 +164,4 @@ async function readAhead(
     else controller.enqueue(read.value);
   };
   return { start, body: new ReadableStream({ pull, cancel: (why) => reader.cancel(why) }, { highWaterMark: 0 }) };
-}
-
-function joined(chunks: Uint8Array[]): Uint8Array {
-  const bytes = new Uint8Array(chunks.reduce((sum, it) => sum + it.length, 0));
-  let at = 0;
-  for (const chunk of chunks.splice(0)) {
-    bytes.set(chunk, at);
-    at += chunk.length;
-  }
-  return bytes;
 }

@@ -3,8 +3,8 @@
  *
  * This file estimates a request, by its URL (`endpoint`) and its body (`request-body`). `response` filters the
  * headers and feeds `scanner`, which finds the JSON in a body, with `frames` for AWS. `lexer` cuts that into tokens, from
- * which `finder` picks `usage`, `output` and errors; `excerpt` and `redact` decide what is kept of them. `response` also
- * gives a verdict when no node answers, and reads usage for the reports to a cluster before feature level 5.
+ * which `finder` picks `usage`, `output` and errors; `excerpt` and `redact` decide what is kept of them. `obvious` gives a
+ * verdict when no node answers, and reads usage for the reports to a cluster before feature level 5.
  */
 
 import { ATTACHMENT_TOKENS, ESTIMATE_TOKENS_MAX, NAME_BYTES_MAX, OUTPUT_TOKENS_DEFAULT } from "../limits.js";
