@@ -179,7 +179,7 @@ export class Weir implements AsyncDisposable {
 
   /** A copy of the counters. */
   stats(): Stats {
-    return { ...this.parts.context.stats };
+    return Object.assign({}, this.parts.context.stats);
   }
 
   /**

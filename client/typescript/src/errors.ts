@@ -90,6 +90,14 @@ export function classOf(status: number, reason: string): typeof WeirError {
   return [402, 409, 422, 429].includes(status) ? RejectedError : InvalidError;
 }
 
+/** The reverse: the status, and the type as Anthropic names it. OpenAI's SDK goes by the status alone. */
+export function kindOf(error: WeirError): [number, string] {
+  if (error.refuseWith === 402) return [402, "billing_error"];
+  if (error instanceof RejectedError || error.reason === "deferred") return [429, "rate_limit_error"];
+  if (error instanceof InvalidError || error instanceof TargetUnknownError) return [400, "invalid_request_error"];
+  return error instanceof DeniedError ? [403, "permission_error"] : [503, "api_error"];
+}
+
 /** The error for a field, whose name begins the message. */
 export function invalid(field: string, problem: string): InvalidError {
   return new InvalidError("malformed", `${field} ${problem}`, { field });

@@ -1,14 +1,6 @@
 /** Weir's own errors as responses. An SDK would call an exception a connection error, and try again. */
 
-import {
-  classOf,
-  DeniedError,
-  InvalidError,
-  RejectedError,
-  TargetUnknownError,
-  UnavailableError,
-  type WeirError,
-} from "../errors.js";
+import { classOf, InvalidError, kindOf, UnavailableError, type WeirError } from "../errors.js";
 import { LAYERS_MAX, REFUSALS_MAX } from "../limits.js";
 import { isObject, listOf, numberOf, objectOf, parsed, Recent, textOf, type Json } from "../util/index.js";
 
@@ -55,14 +47,6 @@ export function refusal(target: string, error: WeirError, isEstimated: boolean):
   refusals.set(response.headers, error);
   recent.set(headers[ID_HEADER], error);
   return response;
-}
-
-/** The status, and the type as Anthropic names it. OpenAI's SDK goes by the status alone. */
-function kindOf(error: WeirError): [number, string] {
-  if (error.refuseWith === 402) return [402, "billing_error"];
-  if (error instanceof RejectedError || error.reason === "deferred") return [429, "rate_limit_error"];
-  if (error instanceof InvalidError || error instanceof TargetUnknownError) return [400, "invalid_request_error"];
-  return error instanceof DeniedError ? [403, "permission_error"] : [503, "api_error"];
 }
 
 /** The status that goes with each `type` in the body of a refusal. */
