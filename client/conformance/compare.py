@@ -7,16 +7,21 @@ import sys
 import tempfile
 import textwrap
 import time
+from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
+from typing import Protocol, TypeVar
 
 from runner import Failure
 from runner.cluster import WEIR
 from runner.driver import Program
 from runner.processes import exit_with
+from scripts.course import CourseStage
 from scripts.differences import Difference, described, differences
 from scripts.draw import draw
-from scripts.rules import DELEGATE, GATEWAY, plays
+from scripts.incidents import Course, Incident, draw_course
+from scripts.rules import DELEGATE, GATEWAY, is_exempt, is_exempt_in_course, plays
 from scripts.script import Facts, Round, Script
 from scripts.stage import Stage
 
@@ -27,22 +32,42 @@ BUILT_IN = [
 ]
 # Each is played again in about fifteen forms. One fault usually shows in many scripts.
 SHORTENED_MAX = 3
+# Each has up to five nodes for each client.
+COURSES_AT_A_TIME = 2
+
+Noted = TypeVar("Noted", covariant=True)
 
 
-async def facts_of(played: Round, program: Program, jobs: asyncio.Semaphore) -> dict[str, Facts]:
-    scripts = [it for it in played.scripts if plays(program.name, played, it)]
-    if not scripts:
-        return {}
-    async with jobs:
-        directory = Path(tempfile.mkdtemp(prefix=f"weir-scripts-{played.seed}-{program.name}-"))
-        stage = Stage(replace(played, scripts=scripts), program, directory)
-        try:
-            facts = await stage.facts()
-        except Failure as failure:
-            raise Failure(f"seed {played.seed}, {program.name}: {failure}\nThe logs are in {directory}") from None
-        finally:
-            await stage.close()
-    shutil.rmtree(directory)
+class Staged(Protocol[Noted]):
+    async def facts(self) -> Noted: ...
+    async def close(self) -> None: ...
+
+
+async def facts_of(
+    seed: int, stages: dict[str, Callable[[Path], Staged[Noted]]], jobs: asyncio.Semaphore
+) -> dict[str, Noted]:
+    """Sets each implementation's stage up in a directory of its own, and plays it."""
+
+    async def play(name: str) -> Noted:
+        async with jobs:
+            directory = Path(tempfile.mkdtemp(prefix=f"weir-scripts-{seed}-{name}-"))
+            stage = stages[name](directory)
+            try:
+                facts = await stage.facts()
+            except Failure as failure:
+                raise Failure(f"seed {seed}, {name}: {failure}\nThe logs are in {directory}") from None
+            finally:
+                await stage.close()
+        await asyncio.to_thread(shutil.rmtree, directory)
+        return facts
+
+    # Each stage has to end its processes, also if another has failed.
+    results = await asyncio.gather(*map(play, stages), return_exceptions=True)
+    facts = {}
+    for name, result in zip(stages, results, strict=True):
+        if isinstance(result, BaseException):
+            raise result
+        facts[name] = result
     return facts
 
 
@@ -50,17 +75,15 @@ async def differing(
     played: Round, programs: list[Program], jobs: asyncio.Semaphore
 ) -> list[tuple[Script, list[Difference]]]:
     """The scripts on which the programs disagree, each with its differences."""
-    # Each stage has to end its processes, also if another has failed.
-    results = await asyncio.gather(*[facts_of(played, it, jobs) for it in programs], return_exceptions=True)
-    facts = {}
-    for program, result in zip(programs, results, strict=True):
-        if isinstance(result, BaseException):
-            raise result
-        facts[program.name] = result
-    found = []
+    stages: dict[str, Callable[[Path], Staged[dict[str, Facts]]]] = {
+        program.name: partial(Stage, replace(played, scripts=scripts), program)
+        for program in programs
+        if (scripts := [it for it in played.scripts if plays(program.name, played, it)])
+    }
+    facts, found = await facts_of(played.seed, stages, jobs), []
     for script in played.scripts:
         of_script = {name: it[script.target] for name, it in facts.items() if script.target in it}
-        found.append((script, differences(script, of_script)))
+        found.append((script, differences(of_script, partial(is_exempt, script, of_script))))
     return [it for it in found if it[1]]
 
 
@@ -86,6 +109,30 @@ async def agrees(played: Round, programs: list[Program], jobs: asyncio.Semaphore
     return has_passed
 
 
+async def agrees_on_course(course: Course, clients: list[Program], jobs: asyncio.Semaphore) -> bool:
+    """The incidents that differ are played again, without the others. Only a difference that comes again counts."""
+
+    async def play(incidents: list[Incident]) -> dict[str, Difference]:
+        stages: dict[str, Callable[[Path], Staged[Facts]]] = {
+            it.name: partial(CourseStage, replace(course, incidents=incidents), it) for it in clients if incidents
+        }
+        return {it.path: it for it in differences(await facts_of(course.seed, stages, jobs), is_exempt_in_course)}
+
+    found = await play(course.incidents)
+    struck = {it: paths for it in course.incidents if (paths := [at for at in found if at.startswith(f"{it.path}/")])}
+    again = await play(list(struck))
+    where = f"seed {course.seed} ({course.mode} mode, ungated after {course.ungated_after_s} s)"
+    for incident, paths in struck.items():
+        if same := [again[it] for it in paths if it in again]:
+            print(f"FAILED {where}", textwrap.indent(f"{same[0]}\n{incident}", "    "), sep="\n")
+        else:
+            print(f"once   {where}: {' '.join(str(found[paths[0]]).split())}")
+    if has_passed := found.keys().isdisjoint(again):
+        print(f"ok     seed {course.seed}: {len(course.incidents)} incidents")
+    sys.stdout.flush()
+    return has_passed
+
+
 async def main() -> bool:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument(
@@ -93,21 +140,29 @@ async def main() -> bool:
     )
     parser.add_argument("--seed", type=int, default=0, help="that of the first round")
     parser.add_argument("--rounds", type=int, default=4, help="each has the next seed")
-    parser.add_argument("--script", type=int, help="play only the script with this number")
+    only = parser.add_mutually_exclusive_group()
+    only.add_argument("--script", type=int, help="play only the script with this number")
+    only.add_argument("--course", action="store_true", help="play only the courses")
     parser.add_argument("--jobs", type=int, default=24, help="clusters at a time")
     arguments = parser.parse_args()
     if min(arguments.jobs, arguments.rounds) < 1 or not arguments.driver:
         parser.error("give --driver NAME=COMMAND, and at least 1 for --jobs and --rounds")
-    rounds = [draw(arguments.seed + it) for it in range(arguments.rounds)]
+    seeds = range(arguments.seed, arguments.seed + arguments.rounds)
+    rounds = [draw(it) for it in seeds if not arguments.course]
+    courses = [draw_course(it) for it in seeds if arguments.script is None]
     if arguments.script is not None:
         if arguments.script not in range(len(rounds[0].scripts)):
             parser.error(f"--script must be from 0 to {len(rounds[0].scripts) - 1}")
         rounds = [replace(it, scripts=[it.scripts[arguments.script]]) for it in rounds]
     begun, jobs = time.monotonic(), asyncio.Semaphore(arguments.jobs)
     verdicts = await asyncio.gather(*[agrees(it, [*arguments.driver, *BUILT_IN], jobs) for it in rounds])
-    print(f"\n{sum(verdicts)} of {len(rounds)} rounds passed in {time.monotonic() - begun:.0f} s")
+    # Courses begin together, because starting nodes stalls the proxies for longer than a probe waits.
+    for first in range(0, len(courses), COURSES_AT_A_TIME):
+        together = courses[first : first + COURSES_AT_A_TIME]
+        verdicts += await asyncio.gather(*[agrees_on_course(it, arguments.driver, jobs) for it in together])
+    print(f"\n{sum(verdicts)} of {len(verdicts)} rounds and courses passed in {time.monotonic() - begun:.0f} s")
     if not all(verdicts):
-        print("To play one script again, add: --seed SEED --rounds 1 --script NUMBER")
+        print("To play one again, add --seed SEED --rounds 1, and --script NUMBER or --course")
     return all(verdicts)
 
 

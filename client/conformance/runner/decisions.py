@@ -26,7 +26,7 @@ class Ask:
 
 
 class Decisions:
-    """Stands between the proxies and the log. Liveness probes, pings and replication never come here."""
+    """Stands between the proxies and the log. Reads pass, and pings and replication never come here."""
 
     def __init__(self) -> None:
         self.asks: list[Ask] = []
@@ -38,7 +38,7 @@ class Decisions:
         self._state, self._tenant = state, tenant.encode()
 
     def take(self, operation: Operation) -> None:
-        is_struck = self._tenant in operation.content and operation.kind != "report"
+        is_struck = self._tenant in operation.content and operation.kind not in ("report", "read")
         ask = Ask(time.monotonic(), self._state if is_struck else "sound")
         if operation.kind == "ask":
             self.asks.append(ask)

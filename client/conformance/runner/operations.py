@@ -19,8 +19,11 @@ from typing import Literal, NamedTuple
 Write = Callable[[bytes], object]
 Intercept = Callable[[Callable[[], object]], object]
 """Is called when the node has answered, with the function that lets the client have that answer."""
+Kind = Literal["ask", "dry_run", "report", "other", "read"]
+"""Only a `read`, such as a liveness probe, does not need the log."""
 
 PRIORITY = "batch"
+NAME = re.compile(rb"[\w.-]+")
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, RST_STREAM = 0, 1, 3
 END_STREAM, END_HEADERS = 1, 4
@@ -38,9 +41,9 @@ class Refusal(NamedTuple):
 
 @dataclass(frozen=True)
 class Operation:
-    """A request that needs the log. Unless one of its functions is called, it never gets an answer."""
+    """A request to a node. Unless one of its functions is called, it never gets an answer."""
 
-    kind: Literal["ask", "dry_run", "report", "other"]
+    kind: Kind
     content: bytes
     pass_on: Callable[[], object]
     refuse: Callable[[Refusal], object]
@@ -67,7 +70,7 @@ class Http1:
             send = partial(self._send, request)
             self._take(Operation("ask" if is_ask else "other", request, lambda: send(None), self._refuse, send))
         else:
-            self._to_node(request)
+            self._take(Operation("read", request, lambda: self._to_node(request), self._refuse))
 
     def answers(self, chunk: bytes) -> bytes:
         if not self._intercept:
@@ -172,16 +175,17 @@ class Http2:
                 )
             )
         elif {1, 2, 7} <= nested.keys():
-            self._unary.add(stream)
-            kind = _kind_of_ask(message)
-            self._take(Operation(kind, message, lambda: self._send(stream, message), lambda it: self._end(stream, it)))
+            self._take_unary(_kind_of_ask(message), stream, message)
         elif fields.keys() == nested.keys() == {1} and _is_ungated_call(nested[1]):
-            self._unary.add(stream)
-            self._take(
-                Operation("report", message, lambda: self._send(stream, message), lambda it: self._end(stream, it))
-            )
+            self._take_unary("report", stream, message)
+        elif fields.keys() == nested.keys() == {1} and NAME.fullmatch(nested[1]):
+            self._take_unary("read", stream, message)
         else:
             self._send(stream, message)
+
+    def _take_unary(self, kind: Kind, stream: int, message: bytes) -> None:
+        self._unary.add(stream)
+        self._take(Operation(kind, message, lambda: self._send(stream, message), lambda it: self._end(stream, it)))
 
     def _session_operation(self, stream: int, operation: bytes) -> None:
         fields = dict(fields_of(operation))

@@ -24,7 +24,13 @@ class _Link:
     # A stream with a hole is useless, so a link that has lost bytes never carries an answer again.
     broken: bool = False
     deaf: bool = False
+    # The client has written last.
+    owes_answer: bool = False
     protocol: Http1 | Http2 | None = None
+
+    def answer(self, data: bytes) -> None:
+        self.owes_answer = False
+        _writing(self.client)(data)
 
     def close(self) -> None:
         self.client.close()
@@ -41,6 +47,8 @@ class Proxy:
 
     def __init__(self, port: int, node_port: int, decisions: Decisions | None) -> None:
         self.connections = 0
+        self.asked_at = 0.0
+        """When a client has last written, in seconds of the monotonic clock."""
         self._decisions = decisions
         self._port, self._node_port = port, node_port
         self._state: State = "sound"
@@ -48,6 +56,11 @@ class Proxy:
         self._flowing.set()
         self._links: set[_Link] = set()
         self._server: asyncio.Server | None = None
+
+    @property
+    def owes_answers(self) -> bool:
+        """True if a client keeps a connection of HTTP/1.1 open, on which its last request has no answer."""
+        return any(it.owes_answer for it in self._links)
 
     async def start(self) -> None:
         self._server = await asyncio.start_server(self._serve, "127.0.0.1", self._port)
@@ -95,11 +108,12 @@ class Proxy:
         """The link's first bytes decide it."""
         if self._decisions and not link.protocol:
             kind = Http2 if is_http2 else Http1
-            link.protocol = kind(self._decisions.take, _writing(link.node), _writing(link.client))
+            link.protocol = kind(self._decisions.take, _writing(link.node), link.answer)
         return link.protocol
 
     async def _pass_requests(self, link: _Link, client: asyncio.StreamReader) -> None:
         while chunk := await client.read(65_536):
+            self.asked_at, link.owes_answer = time.monotonic(), True
             if self._state == "lose_all":
                 link.broken = link.deaf = True
             if not link.deaf:
@@ -125,6 +139,6 @@ class Proxy:
             while (answer := await answers.get())[1]:
                 await asyncio.sleep(answer[0] - time.monotonic())
                 await self._flowing.wait()
-                link.client.write(answer[1])
+                link.answer(answer[1])
                 await link.client.drain()
         link.close()

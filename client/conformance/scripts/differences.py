@@ -1,9 +1,9 @@
 """Compares the facts of several implementations, and describes a difference."""
 
 import json
+from collections.abc import Callable
 from typing import NamedTuple
 
-from .rules import is_exempt
 from .script import DRAWS_APART_MAX, Facts, Script
 
 VALUE_CHARACTERS_SHOWN = 200
@@ -36,12 +36,15 @@ def _is_chance(difference: Difference) -> bool:
     return "/drawn/" in difference.path and max(counts) - min(counts) <= DRAWS_APART_MAX
 
 
-def differences(script: Script, facts: dict[str, Facts]) -> list[Difference]:
-    """In the order of the calls, and with the books last, so that a cause comes before its effects."""
+def differences(facts: dict[str, Facts], is_exempt: Callable[[str, str], bool]) -> list[Difference]:
+    """In the order of the calls, and with the books last, so that a cause comes before its effects.
+
+    `is_exempt` takes the name of an implementation and the path of a fact.
+    """
     paths = dict.fromkeys(path for it in facts.values() for path in it)
     found = []
     for path in sorted(paths, key=lambda it: (it.startswith("books"), it.partition("/")[0])):
-        values = {name: it.get(path) for name, it in facts.items() if not is_exempt(name, script, it, path)}
+        values = {name: it.get(path) for name, it in facts.items() if not is_exempt(name, path)}
         if len((difference := Difference(path, values)).sides()) > 1 and not _is_chance(difference):
             found.append(difference)
     return found

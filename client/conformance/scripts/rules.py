@@ -237,10 +237,24 @@ RULES = (
     ),
 )
 
+COURSE_RULES = (
+    Rule(
+        "rust_stays_usable",
+        "Rust's `shutdown` ends one clone of a client, and Python only flushes. Both leave the client working.",
+        ON_RUST,
+        "closed/(told|leaves_requests_open|goes_on_sending)",
+    ),
+)
 
-def is_exempt(name: str, script: Script, facts: Facts, path: str) -> bool:
+
+def is_exempt_in_course(name: str, path: str) -> bool:
+    fact = path.partition("/")[2]
+    return any(name in (it.implementations or [name]) and re.match(it.paths, fact) for it in COURSE_RULES)
+
+
+def is_exempt(script: Script, facts: dict[str, Facts], name: str, path: str) -> bool:
     calls = dict(enumerate(script.calls, 1))
     if found := re.match(r"call (\d+)/(.*)", path):
         calls, path = {int(found[1]): calls[int(found[1])]}, found[2]
     rules = (it for it in RULES if name in (it.implementations or [name]) and re.match(it.paths, path))
-    return any(it.when(Case(script, calls, facts)) for it in rules)
+    return any(it.when(Case(script, calls, facts[name])) for it in rules)

@@ -159,6 +159,9 @@ class Wire(Decisions):
         return lane
 
     def take(self, operation: Operation) -> None:
+        if operation.kind == "read":
+            operation.pass_on()
+            return
         lane = Lane()
         if not self._readable and (found := TARGET.search(operation.content)):
             lane = self.lanes[found[0].decode(), "ask" if operation.kind == "ask" else "release"]
