@@ -116,7 +116,7 @@ impl Run {
         let is_out = shared.shard_table.is_out(check.shard);
         let patient = if is_out { KEEP_ALIVE_WITHIN } else { least };
         let unprobed = VecDeque::from(shared.nodes_to_probe(check.shard));
-        let nodes = u32::try_from(unlen()).unwrap_or(u32::MAX).max(1);
+        let nodes = u32::try_from(unprobed.len()).unwrap_or(u32::MAX).max(1);
         Run {
             due_at,
             grace,
@@ -138,7 +138,7 @@ impl Run {
     /// Sends the probes whose time has come. Returns when to look again.
     fn send_due(&mut self, now: Instant) -> Instant {
         if (self.next_at <= now || self.probes.is_empty())
-            && let Some(node) = self.unpop_front()
+            && let Some(node) = self.unprobed.pop_front()
         {
             self.next_at = now + self.stagger;
             self.send(node);
@@ -146,7 +146,7 @@ impl Run {
         while let Some((_, node)) = self.again.pop_front_if(|(at, _)| *at <= now) {
             self.send(node);
         }
-        let next_at = self.unfront().map(|_| self.next_at);
+        let next_at = self.unprobed.front().map(|_| self.next_at);
         let again_at = self.again.front().map(|(at, _)| *at);
         let latest = self.until.min(now + LIVENESS_TICK);
         (next_at.into_iter().chain(again_at)).fold(latest, Instant::min)

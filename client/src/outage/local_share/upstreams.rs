@@ -155,7 +155,7 @@ fn is_for(upstream: &Upstream, call: &AdmitRequest, policy: &Policy) -> bool {
 mod tests {
     use super::*;
     use tokio::time::Instant;
-    use weir_proto::v1::{FollowedLimit, ProviderAccount, Target};
+    use weir_proto::v1::{FollowedLimit, ProviderAccount, Target, UpstreamUse};
 
     /// The upstream `a` has three times the tokens of `b`, and a ninth of its requests.
     fn target(reported: Option<u64>, slots: [Option<u64>; 2]) -> Target {

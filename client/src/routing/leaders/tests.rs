@@ -63,9 +63,9 @@ fn check(claim: &str, steps: &[(Event, &str)]) {
     for (step, (event, expected)) in steps.iter().enumerate() {
         match event {
             NotLeader(from, hint) => {
-                let hint = hint.map(|hint| address(hint));
+                let hint = hint.map(address);
                 let followed = routes.not_leader(SHARD, &address(from), hint.as_ref(), now);
-                let named = hint.is_some_and(|hint| &*hint.address == *expected);
+                let named = hint.is_some_and(|hint| &*hint == *expected);
                 assert_eq!(
                     followed, named,
                     "{claim}: step {step}: the hint is followed"
