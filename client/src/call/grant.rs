@@ -91,9 +91,8 @@ impl FromStr for Grant {
 
     fn from_str(text: &str) -> Result<Grant, GrantError> {
         let (text, upstream) = UpstreamName::split_off(text).ok_or(GrantError)?;
-        let [shard, index, offset] = Vec::from_iter(text.split('.'))[..] else {
-            return Err(GrantError);
-        };
+        let (shard, rest) = text.split_once('.').ok_or(GrantError)?;
+        let (index, offset) = rest.split_once('.').ok_or(GrantError)?;
         Ok(Grant {
             shard: number(shard)?,
             index: number(index)?,
