@@ -169,8 +169,9 @@ impl Background {
         }
         self.start_kept_releases(now);
         self.start_reports(now, false);
+        let next_wanted = || lock(&shared.shares).next_wanted();
         while self.work.len() < 2 * JOBS_IN_FLIGHT_MAX
-            && let Some(target) = lock(&shared.shares).next_wanted()
+            && let Some(target) = next_wanted()
         {
             self.work.spawn(other(read_policy(shared.clone(), target)));
         }
