@@ -141,12 +141,11 @@ pub enum QueueFullCause {
 }
 
 impl QueueFullCause {
-    /// Each cause, and what stands for it on the wire.
-    const ALL: [(QueueFullCause, v1::QueueFullCause); 4] = [
-        (Self::QueueMax, v1::QueueFullCause::QueueMax),
-        (Self::Shed, v1::QueueFullCause::Shed),
-        (Self::AccountsFull, v1::QueueFullCause::AccountsFull),
-        (Self::ModelsFull, v1::QueueFullCause::ModelsFull),
+    const ALL: [QueueFullCause; 4] = [
+        Self::QueueMax,
+        Self::Shed,
+        Self::AccountsFull,
+        Self::ModelsFull,
     ];
 
     /// The cause's name: `queue_max`, `shed`, `accounts_full` or `models_full`.
@@ -156,6 +155,16 @@ impl QueueFullCause {
             QueueFullCause::Shed => "shed",
             QueueFullCause::AccountsFull => "accounts_full",
             QueueFullCause::ModelsFull => "models_full",
+        }
+    }
+
+    fn of(cause: v1::QueueFullCause) -> Option<QueueFullCause> {
+        match cause {
+            v1::QueueFullCause::Unspecified => None,
+            v1::QueueFullCause::QueueMax => Some(QueueFullCause::QueueMax),
+            v1::QueueFullCause::Shed => Some(QueueFullCause::Shed),
+            v1::QueueFullCause::AccountsFull => Some(QueueFullCause::AccountsFull),
+            v1::QueueFullCause::ModelsFull => Some(QueueFullCause::ModelsFull),
         }
     }
 }
@@ -223,16 +232,15 @@ impl Rejection {
     pub fn cause(&self) -> Option<QueueFullCause> {
         // Programs build and destructure this struct, so it can get no further field. Its message begins with the cause.
         let (name, _) = self.message.split_once(": ")?;
-        let mut causes = QueueFullCause::ALL.into_iter().map(|it| it.0);
+        let mut causes = QueueFullCause::ALL.into_iter();
         let cause = causes.find(|it| it.as_str() == name);
         cause.filter(|_| self.reason == RejectReason::QueueFull)
     }
 
     /// A rejection by the cluster.
     pub(crate) fn decided(reason: RejectReason, rejected: v1::Rejected) -> Rejection {
-        let mut causes = QueueFullCause::ALL.into_iter();
-        let mut message = match causes.find(|it| it.1 == rejected.cause()) {
-            Some((cause, _)) => format!("{}: {}", cause.as_str(), rejected.message),
+        let mut message = match QueueFullCause::of(rejected.cause()) {
+            Some(cause) => format!("{}: {}", cause.as_str(), rejected.message),
             None => rejected.message,
         };
         let own_limit = rejected.own_limit.as_ref();
