@@ -103,7 +103,10 @@ impl WakeRegistry {
         let signal = lock(&self.waiting)
             .get(&attempt)
             .map(|it| it.signal.clone());
-        signal.map(|it| it.set(WakeReason::Turn(spread))).is_some()
+        if let Some(signal) = &signal {
+            signal.set(WakeReason::Turn(spread));
+        }
+        signal.is_some()
     }
 
     /// The session has ended. The calls that asked in it can no longer be woken, and should ask again within

@@ -54,7 +54,13 @@ impl Frames {
             match (self.part, &mut self.envelope) {
                 (Part::Prelude | Part::Headers, _) => self.head.extend(piece),
                 (Part::Payload, Some((outer, base64))) => {
-                    outer.feed(piece, &mut Envelope(base64, lexer, finder));
+                    let (lexer, finder) = (&mut *lexer, &mut *finder);
+                    let mut envelope = Envelope {
+                        base64,
+                        lexer,
+                        finder,
+                    };
+                    outer.feed(piece, &mut envelope);
                 }
                 (Part::Payload, None) => lexer.feed(piece, finder),
                 (Part::Checksum | Part::Lost, _) => {}
@@ -166,25 +172,28 @@ impl Base64 {
 }
 
 /// Passes the event in an envelope on to the stream's lexer.
-struct Envelope<'a>(&'a mut Base64, &'a mut Lexer, &'a mut Finder);
+struct Envelope<'a> {
+    base64: &'a mut Base64,
+    lexer: &'a mut Lexer,
+    finder: &'a mut Finder,
+}
 
 impl Sink for Envelope<'_> {
     fn take(&mut self, token: Token<'_>) -> bool {
-        self.0.is_in_field = matches!(token, Token::Key(b"bytes"));
+        self.base64.is_in_field = matches!(token, Token::Key(b"bytes"));
         matches!(token, Token::Open(Container::Object))
     }
 
     fn pass(&mut self, piece: &[u8]) {
-        let Envelope(base64, lexer, finder) = self;
-        if !base64.is_in_field {
+        if !self.base64.is_in_field {
             return;
         }
         let mut decoded = [0; 256];
         for digits in piece.chunks(decoded.len()) {
-            let bytes = digits.iter().filter_map(|it| base64.decode(*it));
+            let bytes = digits.iter().filter_map(|it| self.base64.decode(*it));
             let filled = bytes.zip(&mut decoded).map(|(byte, slot)| *slot = byte);
             let length = filled.count();
-            lexer.feed(decoded.get(..length).unwrap_or_default(), *finder);
+            (self.lexer).feed(decoded.get(..length).unwrap_or_default(), self.finder);
         }
     }
 }

@@ -61,8 +61,11 @@ impl RetryState {
                 self.pause(failure.retry_in, jitter)
             }
             Cause::WindowTooShort => Duration::ZERO,
-            Cause::Late if !std::mem::replace(&mut self.was_late, true) => Duration::ZERO,
-            Cause::Late => self.pause(None, jitter),
+            Cause::Late if self.was_late => self.pause(None, jitter),
+            Cause::Late => {
+                self.was_late = true;
+                Duration::ZERO
+            }
             Cause::Stale => {
                 self.stale += 1;
                 (self.stale <= STALE_IN_A_ROW_MAX).then_some(Duration::ZERO)?

@@ -103,11 +103,14 @@ pub(crate) struct Outlook {
 }
 
 /// Counts a caller as paused until dropped.
-struct PausedCaller<'a>(&'a ShardTable, ShardKey);
+struct PausedCaller<'a> {
+    table: &'a ShardTable,
+    key: ShardKey,
+}
 
 impl Drop for PausedCaller<'_> {
     fn drop(&mut self) {
-        (self.0).with(self.1, |it| it.paused = it.paused.saturating_sub(1));
+        (self.table).with(self.key, |it| it.paused = it.paused.saturating_sub(1));
     }
 }
 
@@ -200,7 +203,7 @@ impl ShardTable {
         }
     }
 
-    /// Reads or changes the record of a shard, under the table's lock.
+    /// Reads or changes the record of a shard. `act` runs under the table's lock, and so must not use the table.
     pub(crate) fn with<T>(&self, key: ShardKey, act: impl FnOnce(&mut ShardRecord) -> T) -> T {
         let mut shards = lock(&self.shards);
         loop {
@@ -275,7 +278,7 @@ impl ShardTable {
             record.paused += 1;
             record.resume.clone()
         });
-        let _paused = PausedCaller(self, key);
+        let _paused = PausedCaller { table: self, key };
         resume.notified().await;
     }
 
