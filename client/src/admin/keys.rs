@@ -277,3 +277,19 @@ impl KeyInfo {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_secret_of_a_key_is_not_shown() {
+        let key = Key {
+            secret: "hunter2".to_owned(),
+            id: String::new(),
+            info: KeyInfo::of(wire::Key::default()),
+            warnings: Vec::new(),
+        };
+        assert!(!format!("{key:?} {key:#?}").contains("hunter2"));
+    }
+}
