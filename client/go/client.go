@@ -125,6 +125,7 @@ func (c *Client) Stats() Stats {
 	c.statsMu.Lock()
 	stats := c.stats
 	c.statsMu.Unlock()
+	stats.ReleasesPending += int64(c.kept.len())
 	stats.TargetsOut, stats.ReportsPending = int64(c.breakers.Out()), int64(c.ungated.Len())
 	return stats
 }

@@ -33,6 +33,12 @@ type keptRelease struct {
 	bytes   int
 }
 
+func (k *keptReleases) len() int {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.count
+}
+
 // lasting returns a release that is billed the same. What the provider said of its limits is out of date, and must not start a
 // hold. A refusal goes without its response, because a node would find the wait in the error's text too.
 func lasting(request wire.Release) wire.Release {
@@ -72,7 +78,6 @@ func (c *Client) keepRelease(target string, request wire.Release, endedAt time.T
 	}
 	queue.waiting = append(queue.waiting, &keptRelease{request, endedAt, len(text)})
 	k.count, k.bytes = k.count+1, k.bytes+len(text)
-	c.count(&c.stats.ReleasesPending, 1)
 	return true
 }
 
@@ -174,7 +179,6 @@ func (c *Client) tryKept(target string, queue *keptQueue, release *keptRelease) 
 	defer k.mu.Unlock()
 	if reply.IsFinal() {
 		k.count, k.bytes = k.count-1, k.bytes-release.bytes
-		c.count(&c.stats.ReleasesPending, -1)
 	} else {
 		queue.waiting = append(queue.waiting, release)
 		c.stopAwaiting(queue)

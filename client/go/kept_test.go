@@ -144,3 +144,18 @@ func TestKeptReleasesAreBoundedInNumberAndSize(t *testing.T) {
 		same(t, r.Stats().ReleasesLost, int64(count))
 	}
 }
+
+func TestKeptReleasesLeaveRoomForThoseOfOtherTargets(t *testing.T) {
+	t.Parallel()
+	r := newKeptRig(t, 5)
+	r.deliverFor = patience
+	grant, err := r.Admit(t.Context(), Call{Target: "b", Cost: one})
+	succeeds(t, err)
+	for r.keepRelease("a", wire.Release{Grant: "a"}, r.kept.now()) {
+	}
+	same(t, r.Stats().ReleasesPending, int64(keptMax))
+	grant.Release(Result{})
+	_, err = grant.Wait(t.Context())
+	succeeds(t, err)
+	fails(t, r.Close(), ErrUnavailable)
+}
