@@ -64,7 +64,7 @@ def client_of(gate: Gate | Granted, options: dict[str, Any], *, asynchronous: bo
 
 
 class Wrapper:
-    """Hands each request to its gate, and opens and closes the transport that it wraps."""
+    """Hands requests to its gate, and opens and closes the transport that it wraps. Mixed with the library's class."""
 
     def __init__(self, gate: Gate | Granted, inner: Any) -> None:
         self._gate, self._inner = gate, inner
