@@ -23,7 +23,8 @@ from ._base import BaseClient, BaseGrant
 from ._engine import Deferred, Describe, Gated, Measure, fits_nowhere, id_of
 from ._limits import SECONDS_MAX
 from ._names import is_bool
-from ._place import Place, Sleepers, held_ticket
+from ._place import Place, held_ticket
+from ._sleepers import Sleepers
 from ._slot import Ask, Slot, current_slot, transport_clients
 from ._wait import THREADS, Way, finish
 

@@ -14,7 +14,8 @@ from dbos import DBOS
 
 from . import Client, Throttled, WeirError, sync
 from ._engine import Deferred, Describe, Gated, Measure, fits_nowhere
-from ._place import Sleepers, is_turned_away
+from ._place import is_turned_away
+from ._sleepers import Sleepers
 
 __all__ = ["gated"]
 

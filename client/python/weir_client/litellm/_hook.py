@@ -16,8 +16,9 @@ from ..errors import Invalid
 from ..http._context import Cost, Said
 from . import _detours, _rust, _send, _unsupported
 from ._caller import PROXY_TENANT, Caller, current, current_or_own, note_route, priority_of, routed, tenant_of
-from ._deployment import Settings, address_of, client_from_environment, passes_unsupported, variable, wait_of, warn_once
+from ._deployment import Settings, address_of
 from ._limits import WAIT_DEFAULT_S
+from ._options import client_from_environment, passes_unsupported, variable, wait_of, warn_once
 from ._refusal import MARK
 
 # Those that always call a model. Others only fetch or delete something, and are rightly not gated.

@@ -19,8 +19,9 @@ from ..errors import WeirError
 from ..http._context import Said
 from ..http._exchange import Exchange, Gate, Send
 from ._caller import Caller, current, name_from
-from ._deployment import Deployment, Settings, address_of, warn_once
+from ._deployment import Deployment, Settings, address_of
 from ._limits import BLOCKING_WAIT_S, WAIT_MIN_S
+from ._options import warn_once
 from ._refusal import for_router, refusal_of
 
 _MODEL_FIELD = re.compile(rb'; ?name="?model"?\r\n(?:[^\r\n]{1,256}\r\n){0,4}\r\n([^\r\n]+)')

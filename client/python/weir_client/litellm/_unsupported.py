@@ -9,8 +9,8 @@ from typing import Any
 
 from ..errors import Invalid
 from ._caller import current_or_own
-from ._deployment import warn_once
 from ._limits import LITELLM_NEWEST
+from ._options import warn_once
 from ._refusal import MARK, Refusal, as_error
 
 _NEWEST = ".".join(map(str, LITELLM_NEWEST))

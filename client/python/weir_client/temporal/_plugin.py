@@ -1,14 +1,10 @@
 """Checks the options, and installs the interceptors."""
 
-import atexit
 import logging
 import numbers
-import sys
-import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
-from types import FrameType
 from typing import Any
 
 from temporalio import activity
@@ -34,7 +30,7 @@ from ..errors import Invalid, WrongType
 from ._activity import ActivityInbound, GateOf
 from ._admitter import Admitter
 from ._gate import Gate
-from ._limits import EXIT_POLL_S, EXIT_WAIT_S, OPTION_MAX_S, OUTAGE_MAX_S, SLOTS_DEFAULT, WAIT_IN_PLACE_S
+from ._limits import OPTION_MAX_S, OUTAGE_MAX_S, SLOTS_DEFAULT, WAIT_IN_PLACE_S
 from ._workflow import ENDED, IS_NAMED, WorkflowInbound
 
 _log = logging.getLogger("weir_client.temporal")
@@ -178,24 +174,3 @@ def _seconds(field: str, time: float | timedelta) -> float:
     if seconds < 0 or not seconds <= OPTION_MAX_S:
         raise Invalid(f"{field} must be 0 to 31 days, not {time}", field=field)
     return float(seconds)
-
-
-def _is_delivering(frame: FrameType) -> bool:
-    """Python did not start the SDK's thread, so `call_soon_threadsafe` is the outermost frame of its stack."""
-    while frame.f_back is not None:
-        frame = frame.f_back
-    return frame.f_code.co_name == "call_soon_threadsafe"
-
-
-@atexit.register
-def _wait_for_deliveries() -> None:
-    """Keeps a process that has used Temporal's SDK from crashing as it exits.
-
-    The SDK delivers each result from a thread of its own, through the event loop's `call_soon_threadsafe`. That gives
-    up the interpreter lock to wake the loop, so the program can end before the thread runs again. Python before 3.14
-    then kills the thread, whose Rust frames free Python objects without the lock: SIGSEGV or SIGABRT. Weir has no part
-    in it (https://github.com/temporalio/sdk-python/issues/300), but a worker's exit status should not depend on luck.
-    """
-    until = time.monotonic() + EXIT_WAIT_S
-    while any(map(_is_delivering, sys._current_frames().values())) and time.monotonic() < until:
-        time.sleep(EXIT_POLL_S)
