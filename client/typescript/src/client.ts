@@ -3,11 +3,12 @@
 import { Attempt, type Terms } from "./call/attempt.js";
 import { endingOfError } from "./call/failure.js";
 import { Grant } from "./call/grant.js";
+import { readHandle } from "./call/handle.js";
 import { checked, checkLabels, type Call, type Deferred } from "./call/index.js";
 import { Parts } from "./call/parts.js";
 import { endingOf, release, warnOfUnused, type Released, type Result } from "./call/release.js";
 import { Running } from "./call/running.js";
-import { readHandle, readTicket } from "./call/ticket.js";
+import { readTicket } from "./call/ticket.js";
 import type { Stats } from "./context.js";
 import { ClosedError, invalid, WeirError } from "./errors.js";
 import { gatedFetch, grantedFetch, type FetchOptions } from "./fetch/index.js";

@@ -8,11 +8,11 @@ import type { Remaining } from "../quota.js";
 import * as check from "../util/check.js";
 import type { Terms } from "./attempt.js";
 import { blamesUpstream, mayGoOn } from "./failure.js";
+import { handleText } from "./handle.js";
 import type { Call, Units } from "./index.js";
 import type { Ending, Released, Result } from "./release.js";
 import { hasOther } from "./routing.js";
 import type { Running } from "./running.js";
-import { handleText } from "./ticket.js";
 
 // Some edge runtimes have none.
 const forgotten =

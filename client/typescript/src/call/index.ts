@@ -1,7 +1,8 @@
 /**
  * One call. It is checked here, and an `attempt` asks for it until it has the terms of a `grant` or gives the caller a
- * `ticket`. `trail` numbers its requests, `running` keeps its grant alive, and `release` says how it ended. `routing`
- * has what concerns upstreams, and `failure` reads errors.
+ * `ticket`. `trail` numbers its requests, `running` keeps its grant alive, and `release` says how it ended. `window`
+ * learns how long answers take, `routing` has what concerns upstreams, and `failure` reads errors.
+ * With its `handle`, another process can release it.
  */
 
 import { invalid } from "../errors.js";

@@ -1,7 +1,7 @@
 /** The parts of a client that its calls use. Making them starts nothing, as edge runtimes demand of global code. */
 
 import { Context } from "../context.js";
-import { SPENT_MAX, WINDOW_MAX_MS, WINDOW_MIN_MS, WINDOW_SAMPLES } from "../limits.js";
+import { SPENT_MAX } from "../limits.js";
 import type { Settings } from "../options.js";
 import { Outages } from "../outage/index.js";
 import { Nodes } from "../transport/index.js";
@@ -10,6 +10,7 @@ import { Pacer } from "../transport/pacer.js";
 import { Recent } from "../util/index.js";
 import { KeptReleases } from "./kept.js";
 import type { Asked } from "./trail.js";
+import { ReplyWindow } from "./window.js";
 
 export class Parts {
   readonly context: Context;
@@ -29,20 +30,5 @@ export class Parts {
     this.kept = new KeptReleases(this.context, this.nodes);
     this.pacer = new Pacer(settings.tryTimeoutMs);
     this.outages = new Outages(this);
-  }
-}
-
-/** How much time to ask for between a node's answer and the sending of the call. */
-class ReplyWindow {
-  readonly #latesMs: number[] = [];
-
-  note(lateMs: number): void {
-    if (this.#latesMs.push(lateMs) > WINDOW_SAMPLES) this.#latesMs.shift();
-  }
-
-  /** The slowest answer is ignored: replacing a rare late grant costs less than a long window for all. */
-  get ms(): number {
-    const usualMs = this.#latesMs.toSorted((a, b) => b - a)[1] ?? 0;
-    return Math.min(Math.max(2 * usualMs, WINDOW_MIN_MS), WINDOW_MAX_MS);
   }
 }

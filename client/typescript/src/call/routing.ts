@@ -2,7 +2,8 @@
 
 import { invalid, InvalidError } from "../errors.js";
 import { AFFINITY_BYTES_MAX, LABELS_MAX, UPSTREAMS_MAX } from "../limits.js";
-import { namesUnknownField, type Reply } from "../transport/reply.js";
+import { namesUnknownField } from "../transport/level.js";
+import type { Reply } from "../transport/reply.js";
 import * as check from "../util/check.js";
 import { byteLength, own, utf8 } from "../util/index.js";
 import type { Call, Checked, Named } from "./index.js";

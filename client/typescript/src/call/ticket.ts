@@ -1,9 +1,8 @@
-/** The client's own tickets and handles, with which any process takes a call up. Unlike a node's, they serve in an outage. */
+/** The client's own tickets. Unlike a node's, they can be made and read in an outage. */
 
 import { invalid } from "../errors.js";
 import { shown } from "../util/check.js";
-import { decoded, encoded, listOf, numberOf, textOf } from "../util/index.js";
-import { checked, type Call, type Named } from "./index.js";
+import { decoded, encoded, listOf, numberOf } from "../util/index.js";
 import type { Asked } from "./trail.js";
 
 export interface Ticket {
@@ -40,33 +39,4 @@ const isName = (it: unknown): it is string => typeof it === "string" && it !== "
 function askedOf(pair: unknown): Asked | undefined {
   const [attempt, sequence] = listOf(pair);
   return isName(attempt) && typeof sequence === "number" ? { attempt, sequence } : undefined;
-}
-
-/** The handle of an ungated call has all that its report needs. That of any other call is the cluster's grant. */
-export interface UngatedCall {
-  readonly call: Named;
-  readonly attempt: string;
-  /** In milliseconds since 1970. */
-  readonly sentAt: number;
-}
-
-const HANDLE_PREFIX = "js1u.";
-/** Some 36 names of 128 bytes in which every byte is escaped, in base64. A node's grants are shorter. */
-const HANDLE_CHARS_MAX = 16_384;
-
-export function handleText({ call, attempt, sentAt }: UngatedCall): string {
-  return HANDLE_PREFIX + encoded([{ ...call, deadlineMs: undefined }, attempt, sentAt]);
-}
-
-/** Returns the cluster's grant as it is, since only nodes can read it. */
-export function readHandle(field: string, text: unknown): UngatedCall | string {
-  const wrong = (): Error => invalid(field, `must be the handle of a grant, not ${shown(text)}`);
-  if (typeof text !== "string" || text.length > HANDLE_CHARS_MAX || !/^[!-~]+$/.test(text)) throw wrong();
-  if (!text.startsWith(HANDLE_PREFIX)) return text;
-  const [given, givenAttempt, givenTime] = listOf(decoded(text.slice(HANDLE_PREFIX.length)));
-  const [attempt, sentAt] = [textOf(givenAttempt), numberOf(givenTime)];
-  if (attempt === undefined || sentAt === undefined) throw wrong();
-  const call = checked(given as Call);
-  if (call.id === undefined) throw wrong();
-  return { call: { ...call, id: call.id }, attempt, sentAt };
 }

@@ -6,11 +6,11 @@
  */
 
 import type { Wait } from "../call/attempt.js";
+import type { UngatedCall } from "../call/handle.js";
 import { upperBounds, type Named } from "../call/index.js";
 import type { Parts } from "../call/parts.js";
 import type { Ending } from "../call/release.js";
 import { PROVIDER } from "../call/routing.js";
-import type { UngatedCall } from "../call/ticket.js";
 import type { Trail } from "../call/trail.js";
 import { DeniedError, RejectedError, UnavailableError } from "../errors.js";
 import { BACKOFF_MAX_MS, HELD_RETRY_MS, TARGETS_MAX } from "../limits.js";

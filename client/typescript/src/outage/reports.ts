@@ -1,15 +1,15 @@
 /** Ungated calls, from when they go out until the cluster has charged them. */
 
+import type { UngatedCall } from "../call/handle.js";
 import { upperBounds, type Named } from "../call/index.js";
 import type { Ending } from "../call/release.js";
-import type { UngatedCall } from "../call/ticket.js";
 import type { Context } from "../context.js";
 import { InvalidError, WeirError } from "../errors.js";
 import * as limits from "../limits.js";
 import { obviousUse } from "../provider/obvious.js";
 import { forReport, type ProviderResponse } from "../provider/response.js";
+import { namesUnknownField, type FeatureLevel } from "../transport/level.js";
 import { isTransient, type Outbox, type Persistence } from "../transport/outbox.js";
-import { namesUnknownField, type FeatureLevel } from "../transport/reply.js";
 import { byteLength, listOf, textsOf, type Json } from "../util/index.js";
 import { after, jittered, now } from "../util/time.js";
 import type { Ungated } from "./index.js";

@@ -1,13 +1,15 @@
 /**
  * Requests to the cluster. `Nodes` sends one to the node that seems best, `reply` says what came of it, and `Outbox`
  * repeats those that must arrive. The `Pacer` holds asks back while the cluster is in trouble. Both wait for `Turns`.
+ * `level` remembers which fields the cluster takes.
  */
 
 import type { Context } from "../context.js";
 import * as limits from "../limits.js";
 import type { Json } from "../util/index.js";
 import { after, jittered, now, onAbort } from "../util/time.js";
-import { failureOf, FeatureLevel, isMissed, replyOf, type Reply } from "./reply.js";
+import { FeatureLevel } from "./level.js";
+import { failureOf, isMissed, replyOf, type Reply } from "./reply.js";
 
 export interface NodeRequest {
   /** With its query. */

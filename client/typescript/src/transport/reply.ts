@@ -1,6 +1,6 @@
-/** What came of one request, and what that shows of the cluster. Only `silence` can become an outage. */
+/** What came of one request. Only `silence` can become an outage. */
 
-import { classOf, DeniedError, InvalidError, type WeirError } from "../errors.js";
+import { classOf, DeniedError, type WeirError } from "../errors.js";
 import { BACKOFF_MAX_MS } from "../limits.js";
 import { isObject, listOf, numberOf, objectOf, parsed, textOf, type Json } from "../util/index.js";
 
@@ -87,33 +87,3 @@ export function failureOf(url: string, cause: unknown): Reply {
   if (causes.some((it) => SHORTAGE.test(it))) return { kind: "busy", retryInMs: BACKOFF_MAX_MS, error };
   return { kind: "silence", error };
 }
-
-/** The paths whose answers tell the level. */
-const TELLING = /^\/v1\/(admit|release|report|liveness)\b/;
-
-/** What answers have shown of the cluster's feature level. Older nodes refuse a request with a field that they do not know. */
-export class FeatureLevel {
-  #level: number | undefined;
-
-  get isKnown(): boolean {
-    return this.#level !== undefined;
-  }
-
-  /** True if the cluster takes a response's model, service tier and output, and reports that end a call as a release does. */
-  get isAtLeast5(): boolean {
-    return (this.#level ?? 0) >= 5;
-  }
-
-  /** Notes a success. A cluster's level never falls, but a node may not have heard of the latest. */
-  note(path: string, answer: Json): void {
-    if (TELLING.test(path)) this.#level = Math.max(this.#level ?? 0, numberOf(answer.feature_level) ?? 0);
-  }
-
-  /** Notes that a node lacks a path or a field of level 5. That holds until an answer shows the level again. */
-  lower(): void {
-    this.#level = 0;
-  }
-}
-
-export const namesUnknownField = (answer: unknown): boolean =>
-  answer instanceof InvalidError && answer.message.includes("is no field of this message");
