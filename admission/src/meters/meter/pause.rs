@@ -2,7 +2,7 @@
 //!
 //! A pacer lets a call start at once, and then pauses for as long as the limit takes to allow it. That may be most of a period,
 //! in which one tenant would stop all others. So small calls may start meanwhile, at the pace at which the rest of the cap lasts
-//! for a period. They lengthen the pause, and the log still keeps the cap. A large call also leaves them some room in the log.
+//! for a period. They lengthen the pause, and the log still keeps the cap. Larger calls also leave them some room in the log.
 
 use super::{Need, Spec};
 use crate::encoding::codec::canonical;
@@ -18,7 +18,7 @@ pub(crate) enum Passing {
     Never,
     /// They pass pauses.
     Pauses,
-    /// Large calls also leave them room. That costs some of the cap, so it is only for limits that several tenants use.
+    /// Larger calls also leave them room. That costs some of the cap, so it is only for limits that several tenants use.
     PausesWithRoom,
 }
 
@@ -99,10 +99,11 @@ impl Pause {
     }
 
     /// The units that a call of this `cost` has to leave free, of the `room` that the log has for it and them. A full log gets no
-    /// room back for as long as its largest call took.
+    /// room back for as long as its largest call took. Calls of any size can fill it, so each leaves room in proportion to its cost,
+    /// and the smallest get the last of it.
     pub(super) fn room_beside(&self, spec: &Spec, now: Time, cost: u64, room: u64) -> u64 {
         let is_recent = |at: Time| now.since(at) < spec.period;
-        if !self.small_at.is_some_and(is_recent) || !is_large(spec, cost) {
+        if !self.small_at.is_some_and(is_recent) {
             return 0;
         }
         let (at, largest) = self.largest;
@@ -111,7 +112,9 @@ impl Pause {
         } else {
             cost
         };
-        (largest / PASSING_CALL_PART).min(room.saturating_sub(cost) / 2)
+        (largest / PASSING_CALL_PART)
+            .min(cost.saturating_mul(PASSING_CALL_PART))
+            .min(room.saturating_sub(cost) / 2)
     }
 
     /// True if a call would hold up other passing calls for only a small part of the pause.

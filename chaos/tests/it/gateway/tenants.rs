@@ -31,8 +31,8 @@ const NEIGHBOURS_CALLERS: u64 = 6;
 const DEAR_OUTPUT: u64 = 1_000;
 const DEAREST: u64 = DEAR_OUTPUT * PRICES[1].2 + 100 * PRICES[1].1;
 
-/// Seeds with huge prompts that are underestimated, granted twice, or sent in a first burst.
-const HARD_SEEDS: [u64; 4] = [1011, 2177, 3447, 4198];
+/// Seeds with huge prompts that are underestimated, granted twice, sent in a first burst, or followed by calls of a middle size.
+const HARD_SEEDS: [u64; 6] = [1011, 2177, 3447, 4198, 5056, 6412];
 
 /// What the neighbour does in one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
