@@ -137,6 +137,9 @@ func checkBounds(call *wire.Call) error {
 	if count := len(call.Bound()); count == 0 || count > wire.DimensionsMax {
 		return invalid("cost", `must have 1 to %d dimensions, as in Units{"requests": 1}, not %d`, wire.DimensionsMax, count)
 	}
+	if !slices.ContainsFunc(slices.Collect(maps.Values(call.Cost)), func(units int64) bool { return units > 0 }) {
+		return invalid("cost", "must have at least one unit in some dimension")
+	}
 	for dimension, most := range call.CostMax {
 		if least := call.Cost[dimension]; most < least {
 			return invalid("cost_max", "has %d in %q, which is below the cost of %d", most, dimension, least)

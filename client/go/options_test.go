@@ -66,7 +66,7 @@ func TestMalformedCallsFailWithoutARequest(t *testing.T) {
 		"target":   {{Cost: one}},
 		"tenant":   {{Target: "t", Cost: one, Tenant: "a\xff"}, {Target: "t", Cost: one, Tenant: "a\nb"}},
 		"id":       {{Target: "t", Cost: one, ID: strings.Repeat("x", 129)}},
-		"cost":     {{Target: "t"}, {Target: "t", Cost: Units{"a": -1}}, {Target: "t", Cost: Units{"": 1}}, {Target: "t", Cost: many}},
+		"cost":     {{Target: "t"}, {Target: "t", Cost: Units{"a": 0}}, {Target: "t", Cost: Units{"a": -1}}, {Target: "t", Cost: Units{"": 1}}, {Target: "t", Cost: many}},
 		"cost_max": {{Target: "t", Cost: hundred, CostMax: Units{"tokens": 99}}},
 		"labels":   {{Target: "t", Cost: one, Labels: map[string]string{"": "x"}}},
 	} {

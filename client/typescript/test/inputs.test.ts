@@ -39,6 +39,7 @@ test("a wrong call never goes out, not even in an outage", async (t) => {
     [{ tenant: "é".repeat(65) }, "tenant"],
     [{ id: "\ud83d" }, "id"],
     [{ cost: {} }, "cost"],
+    [{ cost: { requests: 0 } }, "cost"],
     [{ cost: new Map([["requests", 1]]) }, "cost"],
     ...[1.5, -1, NaN, 2 ** 53, "1", 1n].map((tokens): [object, string] => [{ cost: { tokens } }, "cost.tokens"]),
     [{ costMax: { requests: 0 } }, "costMax.requests"],

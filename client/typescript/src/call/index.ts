@@ -82,6 +82,7 @@ export function checked(call: Call): Checked {
   if (dimensions === 0 || dimensions > DIMENSIONS_MAX) {
     throw invalid("cost", `must name 1 to ${DIMENSIONS_MAX} dimensions, as in { requests: 1 }`);
   }
+  if (!Object.values(cost).some(Boolean)) throw invalid("cost", "must have at least one unit in some dimension");
   for (const [dimension, most] of Object.entries(costMax ?? {})) {
     if (most < (own(cost, dimension) ?? 0)) throw invalid(`costMax.${dimension}`, `must be at least cost.${dimension}`);
   }
