@@ -147,7 +147,9 @@ export const FORM_AHEAD_MS = 2000;
 /** Of a part of a form, the headers that are read. They have its name, and perhaps that of a file. */
 export const FORM_HEAD_BYTES_MAX = 1024;
 /** Most that is kept of one text in an error. Google names the wait after some 600 characters. */
-export const TEXT_CHARS_MAX = 1024;
+export const TEXT_BYTES_MAX = 1024;
+/** Most that is read of one text. No character has less than a byte. */
+export const TEXT_CHARS_MAX = TEXT_BYTES_MAX;
 /** Most that is kept of a field's name. Real ones have half as much. */
 export const FIELD_CHARS_MAX = 64;
 /** Of an error's body, what is read before the verdict is asked for. The caller gets the rest as it comes. */

@@ -127,6 +127,13 @@ test("a name that is like a key stays in the worker", () => {
   assert.deepEqual([model, service_tier], [undefined, undefined]);
 });
 
+test("a long text of an error is cut by its bytes", () => {
+  const [long, kept] = ["語".repeat(2000), `${"語".repeat(341)}\ufffd`];
+  assert.equal(scan(400, long, 100).error, kept);
+  const error = (message: string): string => JSON.stringify({ error: { message } });
+  assert.equal(scan(400, error(long), 100).error, error(kept));
+});
+
 test("any body gives the same, bounded result however it is cut", () => {
   const pieces =
     '{ } [ ] , : " \\ "usage":{ "error":{ "message":" "__proto__":{ "a":1, "delta": "args":{ \\ud83d é 😀 \n \r\n data:'.split(

@@ -3,7 +3,7 @@
 import * as limits from "../limits.js";
 import { byteLength, parsed, type Json } from "../util/index.js";
 import { unescaped, type Token } from "./lexer.js";
-import { isEcho, isWord, mayHoldText, message, namesTier, tierIn, withoutKeys } from "./redact.js";
+import { isEcho, isWord, mayHoldText, message, namesTier, startOf, tierIn, withoutKeys } from "./redact.js";
 
 /** An object in which any name is only a name, even `__proto__`. */
 export const emptyObject = (): Json => Object.create(null) as Json;
@@ -44,7 +44,7 @@ export class Excerpt {
     else if (token === "atom") this.#atom(parsed(raw));
     else if (this.isUsage) this.#word(unescaped(raw));
     else if (mayHoldText(this.#key)) {
-      this.#add(message(unescaped(raw), this.#keepsQuotes, raw.length >= limits.TEXT_CHARS_MAX));
+      this.#add(message(unescaped(startOf(raw)), this.#keepsQuotes, byteLength(raw) >= limits.TEXT_BYTES_MAX));
     }
     return true;
   }

@@ -1,6 +1,7 @@
 /** Which parts of an error or a header may reach Weir. */
 
-import { byteLength, cut } from "../util/index.js";
+import { TEXT_BYTES_MAX } from "../limits.js";
+import { byteLength, cut, utf8 } from "../util/index.js";
 
 const REMOVED = "...";
 
@@ -40,6 +41,9 @@ export const namesTier = (field: string): boolean => field === "service_tier" ||
 
 /** OpenRouter puts the headers of the provider behind it into its errors. */
 export const mayHoldText = (field: string): boolean => TEXTS.test(field.replace(/[-_@]/g, "")) || isAboutLimits(field);
+
+/** What is kept of a text in an error. A character that is cut is replaced, as in the other clients. */
+export const startOf = (text: string): string => new TextDecoder().decode(utf8(text).subarray(0, TEXT_BYTES_MAX));
 
 /** An error's text without keys and quotations. `isCut`: its end is missing, and perhaps that of a quotation. */
 export function message(text: string, keepsQuotes: boolean, isCut: boolean): string {

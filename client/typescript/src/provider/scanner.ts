@@ -3,12 +3,12 @@
  * first byte decides which, because servers and proxies often name the wrong content type.
  */
 
-import { ERROR_TEXT_BYTES_MAX, TEXT_CHARS_MAX } from "../limits.js";
-import { cut } from "../util/index.js";
+import { ERROR_TEXT_BYTES_MAX, TEXT_BYTES_MAX, TEXT_CHARS_MAX } from "../limits.js";
+import { byteLength, cut } from "../util/index.js";
 import { Finder } from "./finder.js";
 import { Frames } from "./frames.js";
 import { Lexer } from "./lexer.js";
-import { message } from "./redact.js";
+import { message, startOf } from "./redact.js";
 import { addOutside, usageText } from "./usage.js";
 
 /** Enough of a line to tell `data:` and `event: error` from all others. */
@@ -87,10 +87,8 @@ export class Scanner {
     const isEmpty = this.#hasEvents && (!isComplete || error !== undefined);
     const isMeasured = (this.#hasEvents || hasSeveral) && !this.#isError && (outputBytes > 0 || isEmpty);
     const goesOn = this.#finder.isBatch || (this.#finder.isDetached && !(this.#hasEvents && isComplete));
-    const isCut = !hasEnded || this.#plain.length === TEXT_CHARS_MAX;
-    const plain = this.#hasEvents
-      ? ""
-      : message(this.#plain.trimEnd().replace(/\p{Cs}/gu, ""), this.#keepsQuotes, isCut);
+    const isCut = !hasEnded || byteLength(this.#plain) >= TEXT_BYTES_MAX;
+    const plain = this.#hasEvents ? "" : message(startOf(this.#plain).trimEnd(), this.#keepsQuotes, isCut);
     const text = error ? JSON.stringify(error) : plain;
     return {
       usage: usageText(usage),
