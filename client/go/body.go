@@ -40,13 +40,14 @@ func (s *scan) finish(hasEnded, isBroken bool) *wire.Response {
 		return nil
 	}
 	parts := s.parts.Finish(hasEnded || s.left == 0)
+	lacksEnd := parts.Partial && parts.Error == "" || s.parts.SkipsBody()
 	s.parts = nil
 	if parts.Background {
 		s.grant.call.client.warnOnce("a call has started a batch or other background work, whose use is not billed until you report it: " +
 			"keep weir.HandleOf(response), and within 48 hours pass it to Client.Release with the Usage, Model and ServiceTier")
 	}
 	var result Result
-	if isBroken && parts.Partial && parts.Error == "" && s.grant.Upstream() != "" {
+	if isBroken && lacksEnd && s.grant.Upstream() != "" {
 		// Without the outcome, the circuit breaker would take it for a success that its reader has closed.
 		result.Outcome = OutcomeFailed
 	}

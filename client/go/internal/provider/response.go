@@ -98,6 +98,9 @@ func (r *Response) Feed(chunk []byte) {
 	}
 }
 
+// SkipsBody reports whether the body of a success is not scanned, so that it is never called partial.
+func (r *Response) SkipsBody() bool { return r.body == nil && r.parts.Status < 400 }
+
 // Finish returns exactly what is sent to the cluster. hasEnded says that the body was read to its end.
 func (r *Response) Finish(hasEnded bool) *wire.Response {
 	if r.compressed != nil {

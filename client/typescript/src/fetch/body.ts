@@ -136,8 +136,8 @@ export class Body {
     };
     if (response.background) this.#context.warnOnce(BACKGROUND);
     // Without the outcome, the circuit breaker would take it for a success that its reader has closed.
-    const hasFailed =
-      isBroken && this.#grant.upstream !== undefined && this.status < 400 && response.partial && !found?.error;
+    const lacksEnd = !found || (found.partial && !found.error);
+    const hasFailed = isBroken && this.#grant.upstream !== undefined && this.status < 400 && lacksEnd;
     const released = this.#grant.end({ response, outcome: hasFailed ? "failed" : undefined });
     return (this.#ended = { response, released });
   }
