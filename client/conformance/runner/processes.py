@@ -21,6 +21,9 @@ ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.sta
 # On Linux, children die with the runner even if it is killed and can clean nothing up.
 TETHER = ["setpriv", "--pdeathsig", "KILL", "--"] if shutil.which("setpriv") else []
 
+# A driver's answer may repeat an oversized response.
+LINE_BYTES_MAX = 1 << 22
+
 # Below the ports that the system gives to outgoing connections, so that a restarted node finds its own still free.
 _ports = iter(random.SystemRandom().sample(range(22_000, 32_000), 10_000))
 
@@ -46,6 +49,7 @@ async def spawn(command: Sequence[str], log: Path, *, piped: bool = False) -> Pr
                 stderr=output,
                 env=ENVIRONMENT,
                 start_new_session=True,
+                limit=LINE_BYTES_MAX,
             )
         except OSError as error:
             raise Failure(f"cannot start {command[0]}: {error.strerror}") from None
