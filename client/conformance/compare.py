@@ -142,14 +142,16 @@ async def main() -> bool:
     parser.add_argument("--rounds", type=int, default=4, help="each has the next seed")
     only = parser.add_mutually_exclusive_group()
     only.add_argument("--script", type=int, help="play only the script with this number")
-    only.add_argument("--course", action="store_true", help="play only the courses")
+    only.add_argument("--course", action="store_true", help="play only courses, and one for each seed")
     parser.add_argument("--jobs", type=int, default=24, help="clusters at a time")
     arguments = parser.parse_args()
     if min(arguments.jobs, arguments.rounds) < 1 or not arguments.driver:
         parser.error("give --driver NAME=COMMAND, and at least 1 for --jobs and --rounds")
     seeds = range(arguments.seed, arguments.seed + arguments.rounds)
     rounds = [draw(it) for it in seeds if not arguments.course]
-    courses = [draw_course(it) for it in seeds if arguments.script is None]
+    # Only half of the seeds by default, since few courses can run at a time.
+    with_course = seeds if arguments.course else seeds[: (len(seeds) + 1) // 2]
+    courses = [draw_course(it) for it in with_course if arguments.script is None]
     if arguments.script is not None:
         if arguments.script not in range(len(rounds[0].scripts)):
             parser.error(f"--script must be from 0 to {len(rounds[0].scripts) - 1}")

@@ -9,12 +9,14 @@ from typing import Literal
 from .decisions import Decisions
 from .operations import PREFACE, Http1, Http2, Write
 
-State = Literal["sound", "delay_answers", "hold_answers", "lose_answers", "lose_all"]
+State = Literal["sound", "delay_answers", "hold_answers", "lose_answers", "lose_all", "bad_gateway"]
 
 # Several times the reply window that clients ask for at first.
 DELAY_S = 0.3
 # Chunks that one direction of a connection buffers before it stops reading.
 CHUNKS_MAX = 1024
+# What a load balancer says without its node. To HTTP/2, it is a broken connection.
+BAD_GATEWAY = b"HTTP/1.1 502 Bad Gateway\r\nconnection: close\r\ncontent-length: 13\r\n\r\n<html></html>"
 
 
 @dataclass(eq=False)
@@ -114,6 +116,9 @@ class Proxy:
     async def _pass_requests(self, link: _Link, client: asyncio.StreamReader) -> None:
         while chunk := await client.read(65_536):
             self.asked_at, link.owes_answer = time.monotonic(), True
+            if self._state == "bad_gateway":
+                link.answer(BAD_GATEWAY)
+                return
             if self._state == "lose_all":
                 link.broken = link.deaf = True
             if not link.deaf:

@@ -1,6 +1,7 @@
 """Plays a course to one client, on a cluster and a provider of its own, and notes the facts."""
 
 import asyncio
+import signal
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -11,6 +12,7 @@ from runner.decisions import Decisions
 from runner.driver import Driver, Pending, Program, answer_to
 from runner.operations import Operation
 from runner.play import CALL, METERS, PATIENT_RAFT, result_of
+from runner.processes import send_signal
 from runner.provider import Provider
 from runner.proxy import Proxy
 
@@ -120,6 +122,11 @@ class CourseStage:
         ended_after: list[float] = []
         for call in calls:
             call.answer.add_done_callback(lambda _: ended_after.append(time.monotonic() - began))
+        if incident.stalls:
+            await asyncio.sleep(NOTICES_S)
+            send_signal(self._driver.process, signal.SIGSTOP)
+            await asyncio.sleep(after_s)
+            send_signal(self._driver.process, signal.SIGCONT)
         if "restarts" in incident.nodes:
             await asyncio.sleep(after_s - RESTARTS_BEFORE_S)
             for proxy, reach in zip(self._proxies, incident.nodes, strict=True):
@@ -156,6 +163,8 @@ class CourseStage:
         for proxy, reach in zip(self._proxies, incident.nodes, strict=True):
             if reach == "hangs":
                 proxy.change("lose_all", reset=False)
+            elif reach == "bad_gateway":
+                proxy.change(reach, reset=False)
             elif reach != "sound":
                 proxy.close()
         if incident.decisions == "late":

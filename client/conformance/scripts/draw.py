@@ -1,5 +1,6 @@
 """Draws scripts whose outcome depends on no clock and no chance, so that all implementations have to agree on it."""
 
+import json
 from dataclasses import replace
 from random import Random
 from typing import Literal, get_args
@@ -20,6 +21,8 @@ DEADLINE_MS = 30_000
 LOCAL_DEADLINE_MS, LATER_DEADLINE_MS = 6_000, 1_500
 # Enough for a crowd to be denied at once, and too little for its calls to pause one after the other.
 DENIED_DEADLINE_MS = 8_000
+# Enough for their pauses to show whether they are random.
+CONTESTANTS = 10
 LINK_FAULTS: tuple[Fault, ...] = ("OVERLOADED", "NO_QUORUM", "silence", "lost_answer", "late_answer")
 
 
@@ -28,15 +31,23 @@ def draw(seed: int) -> Round:
     chance, mode = Random(seed), MODES[seed % 4]
     plots = [_sequence] * 27 + [_contest] * 4 + [_crowd] * 2 + [_restored]
     plots += {"open": [_draws] * 6, "local": [_share] * 6, "closed": [_sequence] * 6}[mode]
-    plots += [_denied] * 3 + [_exchanges] * 8
+    plots += [_denied] * 3 + [_exchanges] * 8 + [_odd] * 2
+    scripts = [plot(chance, number, is_local=mode == "local") for number, plot in enumerate(plots)]
     return Round(
         seed=seed,
         mode=mode,
         outage="killed" if seed % 8 in (0, 1, 3, 6) else "cut_off",
         is_long=seed % 4 == 0,
         spell=SPELLS[seed % 3],
-        scripts=[plot(chance, number, is_local=mode == "local") for number, plot in enumerate(plots)],
+        scripts=[replace(it, calls=tuple(_reworded(chance, call) for call in it.calls)) for it in scripts],
     )
+
+
+def _reworded(chance: Random, call: Call) -> Call:
+    # The clock decides whether a release that has met an outage still has the headers about limits.
+    with_headers = call.runs_until != "outage"
+    replies = (it and shapes.reworded(chance, it, with_headers=with_headers) for it in call.replies)
+    return replace(call, replies=tuple(replies))
 
 
 def _blank(number: int, way: Way, policy: str, path: str = "/v1/chat/completions") -> Script:
@@ -97,14 +108,16 @@ def _in_outage(call: Call, *, is_local: bool) -> Call:
     return replace(call, phase="outage")
 
 
-def _plain(model: str = "chat", /, **fields: object) -> Call:
-    """A call that uses a tenth of what it reserves, in a caller's own scope or through a transport."""
+def _plain(model: str = "chat", used: int = 100, /, **fields: object) -> Call:
+    """A call with `used` tokens of input and twice as much output, which is little of what it reserves. It runs
+    in a caller's own scope or through a transport."""
     call: Json = {"tenant": "acme", "deadline_ms": DEADLINE_MS, "labels": {"model": model}, "with_remaining": True}
     call |= {"cost": {"requests": 1, "tokens": 1000, "input_tokens": 1000}}
     call |= {"cost_max": {"tokens": 3000, "output_tokens": 2000}} | fields
     body = f'{{"model": "{model}", "max_tokens": 2000, "messages": [{{"role": "user", "content": "{"word " * 400}"}}]}}'
-    usage = '{"model": "chat", "usage": {"prompt_tokens": 100, "completion_tokens": 200, "total_tokens": 300}}'
-    actual = {"tokens": 300, "input_tokens": 100, "output_tokens": 200}
+    counts = {"prompt_tokens": used, "completion_tokens": 2 * used, "total_tokens": 3 * used}
+    usage = json.dumps({"model": "chat", "usage": counts})
+    actual = {"tokens": 3 * used, "input_tokens": used, "output_tokens": 2 * used}
     return Call(command={"call": call, "body": body, "actual": actual}, replies=(Response(body=usage),))
 
 
@@ -116,10 +129,21 @@ def _exchanges(chance: Random, number: int, *, is_local: bool) -> Script:
     return replace(script, calls=(*calls[:9], *[it if is_local else replace(it, phase="outage") for it in calls[9:]]))
 
 
+def _odd(chance: Random, number: int, *, is_local: bool) -> Script:
+    """Calls at and past the bounds. In an outage, a client has to judge them as a node would."""
+    calls = [_plain(**it) for it in chance.sample(shapes.ODD_FIELDS, 12)]
+    later = [_in_outage(it, is_local=is_local) for it in calls[4:]]
+    return replace(_blank(number, "admit", policies.HEAD + policies.PRICES), calls=(_plain(), *calls[:4], *later))
+
+
 def _contest(chance: Random, number: int, *, is_local: bool) -> Script:
-    """A call needs what a running call has reserved. It is refused, asks again, waits or leaves."""
+    """A call or a crowd needs what a running call has reserved. It is refused, asks again, waits or leaves."""
     script = _blank(number, "admit" if number % 2 else "fetch", policies.contested(chance))
     calls = []
+    # In a queue for slots, the clock would decide whether the last of a crowd can meet their deadline.
+    if script.way == "fetch" and "slots" not in script.policy:
+        crowd = replace(_plain("chat", 10, tenant="globex"), copies=CONTESTANTS)
+        calls += [replace(_plain(tenant="globex"), runs_until="next_call"), crowd]
     for _ in range(2):
         leaves = "slots" in script.policy and chance.random() < 0.5
         calls += [replace(_plain(), runs_until="next_call"), replace(_plain(), leaves="queued" if leaves else None)]

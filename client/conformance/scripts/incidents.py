@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from random import Random
 from typing import Literal, get_args
 
-Reach = Literal["sound", "hangs", "refuses", "restarts"]
+Reach = Literal["sound", "hangs", "refuses", "bad_gateway", "restarts"]
 """What a client meets at a node's address. One that `restarts` refuses until just before an outage is due."""
 Undecided = Literal["withheld", "no_quorum"]
 """What operations meet as in an election, while probes still find a quorum."""
@@ -28,6 +28,8 @@ class Incident:
     decisions: Literal["sound", "late"] | Undecided = "sound"
     """With `late`, only asks pass, and no answer arrives. In the end the first does, and so do those of new asks."""
     targets: int = TARGETS
+    stalls: bool = False
+    """Once it has asked, the client's process stands still for longer than `ungated_after`."""
     closes: Literal["at_once", "in_the_end"] | None = None
 
     @property
@@ -37,10 +39,11 @@ class Incident:
 
     @property
     def is_total(self) -> bool:
-        return self.decisions == "late" or {"hangs", "refuses"} >= set(self.nodes)
+        return self.decisions == "late" or {"sound", "restarts"}.isdisjoint(self.nodes)
 
     def __str__(self) -> str:
         lines = [f"nodes, from the leader on: {', '.join(self.nodes)}", f"decisions: {self.decisions}"]
+        lines += ["the client stalls"] * self.stalls
         return "\n".join([*lines, f"targets: {self.targets}", *[f"closed: {self.closes}"] * bool(self.closes)])
 
 
@@ -68,6 +71,7 @@ def draw_course(seed: int) -> Course:
     if not is_patient:
         # A client listens for only a few late answers, and for only a few seconds. It then lengthens its timeouts.
         incidents.append(Incident(nodes=_all(size, "sound"), decisions="late", targets=1))
+        incidents.append(Incident(nodes=_all(size, "sound"), decisions=chance.choice(undecided), stalls=True))
     closing = [
         Incident(nodes=_all(size, "sound"), decisions="no_quorum", closes="at_once"),
         Incident(nodes=_all(size, "hangs"), closes="in_the_end"),
@@ -88,7 +92,7 @@ def _all(count: int, reach: Reach) -> tuple[Reach, ...]:
 
 
 def _failed(chance: Random, count: int) -> tuple[Reach, ...]:
-    ways: list[list[Reach]] = [["hangs"], ["refuses"], ["hangs", "refuses"]]
+    ways: list[list[Reach]] = [["hangs"], ["refuses"], ["bad_gateway"], ["hangs", "refuses", "bad_gateway"]]
     return tuple(chance.choices(chance.choice(ways), k=count))
 
 

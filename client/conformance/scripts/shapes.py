@@ -29,6 +29,25 @@ RARE_PATHS = sorted({*(it["path"] for it in SAMPLES), *BORROWING} - set(GATEWAY_
 PROFILES = {"^/openai/": "azure", "messages|anthropic": "anthropic", "^/v1beta/": "gemini", "^/model/": "bedrock"}
 ODD_NAMES = ("sk-proj-a1b2c3d4e5f6g7h8i9j0", "a name with spaces", "chat-2025-08-07", "n" * 200, "模型")
 
+# Of a call: names by their bytes and their characters, labels by their number, and amounts.
+ODD_FIELDS: list[Json] = [
+    *[{"tenant": it} for it in ("n" * 128, "n" * 129, "語" * 42, "語" * 43, "cafe\u0301", "a\tb", "a/b?c&d %", "😀")],
+    *[{"labels": {"model": "chat", "user": it}} for it in ("", "n" * 129, "cafe\u0301", "a\nb")],
+    *[{"labels": {"model": "chat"} | {f"label{n}": "x" for n in range(it)}} for it in (6, 7)],
+    *[{"cost": it, "cost_max": {}} for it in ({}, {"requests": 0}, {"pages": 3}, {"requests": 1, "tokens": 2**47})],
+    {"cost_max": {"tokens": 1}},
+    {"id": "n" * 129},
+]
+# What providers and their proxies say beside a body. No limit in them binds.
+HEADERS = (
+    "X-RateLimit-Limit-Requests: 9000000\r\nx-ratelimit-remaining-requests: 8999999\r\n",
+    "anthropic-ratelimit-tokens-limit: 900000000\r\nanthropic-ratelimit-tokens-remaining: 899999000\r\n",
+    "set-cookie: session=secret\r\nopenai-organization: acme\r\n",
+    f"x-ratelimit-note: {'n' * 600}\r\n",
+)
+# What errors repeat of a request, which a client has to keep from the cluster.
+ECHOES = (f"Incorrect key {ODD_NAMES[0]}", "Invalid value: 'the prompt' in `input`", "Bearer abc is wrong", "語" * 2000)
+
 
 def path(chance: Random) -> str:
     return chance.choice(GATEWAY_PATHS if chance.random() < 0.6 else RARE_PATHS)
@@ -47,6 +66,18 @@ def exchange(chance: Random, path: str, *, fails: bool) -> tuple[str, str, Respo
     served = Response(headers, body or _varied(chance, sample["body"]), sample["content_type"])
     request = _request(chance, BORROWING.get(path, path), sample["model"], "stream" in served.content_type)
     return sample["model"], json.dumps(request, ensure_ascii=chance.random() < 0.5), served
+
+
+def reworded(chance: Random, reply: Response, *, with_headers: bool) -> Response:
+    """The same reply with other line ends, comments that keep a stream alive, a longer error, or further headers."""
+    body, echo = reply.body, chance.choice(ECHOES)
+    if reply.status >= 400 and chance.random() < 0.3:
+        body = re.sub('"message":"[^"]*', lambda it: f'"input":"the prompt",{it[0]} {echo}', body)
+        body = body.replace("</html>", f" {echo}</html>")
+    elif reply.content_type.startswith("text/event-stream"):
+        body = chance.choice([body, body, body.replace("\n", "\r\n"), body.replace("\n\n", "\n\n: ping\n\n")])
+    headers = [it for it in HEADERS if with_headers and reply.status < 400 and chance.random() < 0.15]
+    return reply._replace(body=body, headers=reply.headers + "".join(headers))
 
 
 def _varied(chance: Random, body: str) -> str:

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from itertools import groupby, pairwise
 from pathlib import Path
+from statistics import quantiles
 
 from runner import Failure, Json
 from runner import scenario as steps
@@ -36,6 +37,8 @@ CALLS_AT_A_TIME = 6
 REFUSALS_MAX = 5
 # Such a call pauses for half a second at least. A busy machine can only lengthen that.
 SHORT_PAUSE_S = 0.49
+# Random pauses are spread over half a second. The middle half of so many is never this narrow by chance.
+PAUSES_MIN, NARROW_S = 30, 0.07
 # The names of the driver protocol for `x-weir-reason`.
 REASONS = {"deadline_passed": "deadline", "tenant_queue_full": "queue_full", "malformed": "invalid"}
 REASONS |= {"cluster_silent": "unavailable", "upstream_unreachable": "other"}
@@ -54,6 +57,14 @@ def flattened(path: str, value: object) -> Iterator[tuple[str, object]]:
 def waiting_in(target: Json) -> int:
     """The calls in a target's own queue and in those of its accounts."""
     return int(target["waiting"] + target.get("accounts", {}).get("blocked", 0))
+
+
+def _are_alike(pauses: list[float]) -> bool:
+    """Callers who are turned away together, and pause alike, come back together."""
+    if len(pauses) < PAUSES_MIN:
+        return False
+    low, _, high = quantiles(pauses)
+    return high - low < NARROW_S
 
 
 async def eventually(is_true: Callable[[], object]) -> None:
@@ -175,7 +186,7 @@ class Stage(Play):
         until = time.monotonic() + PATIENCE_S
         while time.monotonic() < until:
             answer = await self._answer_in_time(
-                self._send(CANARY, call, 1, "fetch" if self._name == GATEWAY else "admit")
+                self._send(CANARY, call, "1", "fetch" if self._name == GATEWAY else "admit")
             )
             # A gateway does not tell whether a call was gated, but only such a call is released.
             if self._wire.lanes[CANARY.target, "release"].seen or (answer["result"], answer.get("ungated")) == (
@@ -246,15 +257,15 @@ class Stage(Play):
             self._wire.lanes[script.target, "ask"] = Lane(faults=faults, denial=call.denial, crowd=crowd)
             self._wire.lanes[script.target, "release"] = Lane(faults=[] if call.runs_until else [*call.release_faults])
         visit = self._mock.visits[script.target] = Visit(list(call.replies), is_held=bool(call.runs_until))
-        commands = [self._send(script, call, number, script.way) for _ in range(call.copies)]
+        commands = [self._send(script, call, f"{number}.{it}", script.way) for it in range(call.copies)]
         return Begun(script, number, call, visit, commands)
 
-    def _send(self, script: Script, call: Call, number: int, way: str) -> Pending:
+    def _send(self, script: Script, call: Call, label: str, way: str) -> Pending:
         fields = CALL | call.command["call"] | {"target": script.target}
         fields |= {
             name: [it + script.suffix for it in fields[name]] for name in ("upstreams", "avoid") if name in fields
         }
-        fields["labels"] = fields.get("labels", {}) | {"call": str(number)}
+        fields["labels"] = fields.get("labels", {}) | {"call": label}
         command = call.command | {"call": fields, "provider": script.profile, "path": script.path}
         if "webhook" in command:
             command["webhook"] = self._nowhere + command["webhook"]
@@ -278,10 +289,11 @@ class Stage(Play):
             is_beside = running is not None and running.call.runs_until == "next_call" and not call.in_outage
             is_queued = (is_beside or call.leaves == "queued") and waiting_in(await self._target(begun.script))
             is_leaving = {"unanswered": asks.held, "queued": is_queued, None: visit.is_silent}[call.leaves]
+            is_kept_waiting = is_queued or len(asks.seen) >= REFUSALS_MAX * call.copies
             if is_leaving and not has_left:
                 has_left = True
                 self._drivers["a"].send("abort", of=begun.commands[0].seq)
-            elif running and is_beside and not call.leaves and (is_queued or len(asks.seen) >= REFUSALS_MAX):
+            elif running and is_beside and not call.leaves and is_kept_waiting:
                 running.visit.goes_on.set()
             await asyncio.wait([it.answer for it in begun.commands], timeout=POLL_S)
 
@@ -338,9 +350,10 @@ class Stage(Play):
             # How often a call is refused for another's reservations depends on when that one ends.
             asks = [ask for ask, _ in groupby(asks)]
         self._note_each(script, f"{path}/ask", asks)
-        pauses = [b - a for a, b in pairwise(lane.begun_at)] if call.copies == len(call.replies) == 1 else []
+        pauses = [b - a for times in lane.begun_at.values() for a, b in pairwise(times) if not call.replies[1:]]
         manners = {"impatient": lane.is_impatient and call.copies == 1, "claims_several_returns": lane.claims > 1}
         manners["pauses_briefly"] = not script.dead and min(pauses, default=SHORT_PAUSE_S) < SHORT_PAUSE_S
+        manners["returns_in_step"] = _are_alike(pauses)
         manners["a_crowd_asks_again"] = 1 < call.copies < lane.operations and not call.denial
         self._note(script, f"{path}/asking", manners)
 

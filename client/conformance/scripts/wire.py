@@ -110,8 +110,8 @@ class Lane:
     denial: Denial | None = None
     seen: dict[object, Json] = field(default_factory=dict)
     """An operation that was sent several times counts once, in its last form."""
-    begun_at: list[float] = field(default_factory=list)
-    """When each of those first came, in seconds of the monotonic clock."""
+    begun_at: defaultdict[str, list[float]] = field(default_factory=lambda: defaultdict(list))
+    """When each of those first came, in seconds of the monotonic clock, by the copy of the call that has sent it."""
     operations: int = 0
     """With their repetitions."""
     paused_until: float = 0
@@ -170,7 +170,10 @@ class Wire(Decisions):
             key = tuple(message.pop(it, None) for it in ("id", "attempt", "grant"))
             # An operation whose answer was lost may be repeated during the next call, and is none of that call's.
             lane = Lane() if (target, kind, key) in self._collected else self.lanes[target, kind]
-            lane.begun_at += [] if key in lane.seen else [time.monotonic()]
+            copy = ""
+            if "call" in (labels := message.get("labels", {})):
+                labels["call"], _, copy = labels["call"].partition(".")
+            lane.begun_at[copy] += [] if key in lane.seen else [time.monotonic()]
             lane.seen[key] = message
         lane.operations += 1
         lane.is_impatient |= time.monotonic() < lane.paused_until
