@@ -232,7 +232,7 @@ mod tests {
             (401, "", true),
             (
                 403,
-                r#"{"Message":"Authentication failed: Please make sure your API CallerKey is valid."}"#,
+                r#"{"Message":"Authentication failed: Please make sure your API Key is valid."}"#,
                 true,
             ),
             (
