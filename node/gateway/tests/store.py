@@ -86,6 +86,8 @@ class Store:
         repeated = {it: request[it] for it in ("metadata", "tools", "previous_response_id", "input") if it in request}
         fields = {"object": "response", "created_at": 1, "model": request["model"], "status": "completed"}
         whole = self.make("resp", **fields, **repeated, output=output, usage=USAGE)
+        # As at vLLM, a caller can choose the id of its response.
+        whole = whole | {"id": request.get("request_id", whole["id"])}
         if not request.get("stream"):
             return Reply([dumps(whole)])
         place = {"item_id": output[-1]["id"], "output_index": len(output) - 1, "content_index": 0}

@@ -100,6 +100,7 @@ def uses_of(it: str) -> list[Request]:
     fields: list[Table] = [{"previous_response_id": it}, {"conversation": it}, {"conversation": {"id": it}}]
     fields += [{"tools": [code]}, {"tools": [code | {"container": {"file_ids": [it]}}]}, {"metadata": note}]
     fields += [{"tools": [{"type": "function", "parameters": note}]}, *({"input": [item]} for item in items)]
+    fields += [{"request_id": it}]
     of_claude: list[Table] = [{"container": it}, {"container": {"id": it}}, {"messages": [file]}]
     of_claude += [{"thread": {"previous_message_id": it}}, {"thread": {}, "metadata": note}]
     kinds = ("responses", "files", "conversations", "containers")

@@ -104,6 +104,7 @@ pub(super) struct State {
 pub(super) struct Seal {
     pub(super) paths: Vec<PathPattern>,
     pub(super) if_set: Option<String>,
+    pub(super) unless_set: Option<String>,
     pub(super) unless_false: Option<String>,
     /// The places in an answer, by the kind of state.
     pub(super) ids: BTreeMap<String, Vec<String>>,

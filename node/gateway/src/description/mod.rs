@@ -63,6 +63,8 @@ pub(crate) enum PathClass {
 pub(crate) struct SealedIds {
     /// A field at the top of the body that the request must have ...
     pub(crate) if_set: Option<String>,
+    /// ... one that it must not have ...
+    pub(crate) unless_set: Option<String>,
     /// ... and one that must not be false.
     pub(crate) unless_false: Option<String>,
     /// Keys from the top of a document or an event, joined by dots.
@@ -264,10 +266,10 @@ impl Description {
                         .cloned(),
                 );
             }
-            let (if_set, unless_false) = (seal.if_set.clone(), seal.unless_false.clone());
             let ids = Arc::new(SealedIds {
-                if_set,
-                unless_false,
+                if_set: seal.if_set.clone(),
+                unless_set: seal.unless_set.clone(),
+                unless_false: seal.unless_false.clone(),
                 places,
             });
             for pattern in seal.paths.iter().filter(|_| !ids.places.is_empty()) {

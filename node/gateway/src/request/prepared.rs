@@ -315,6 +315,7 @@ impl Prepared {
         let is_false = |field: &Option<String>| field.as_deref().map(|it| self.facts.is_false(it));
         let applies = |it: &&Arc<SealedIds>| {
             is_false(&it.if_set).is_none_or(|it| it.is_some())
+                && is_false(&it.unless_set).flatten().is_none()
                 && is_false(&it.unless_false) != Some(Some(true))
         };
         let ids = Vec::from_iter(entry.seals.iter().filter(applies).cloned());

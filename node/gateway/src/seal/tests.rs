@@ -124,6 +124,7 @@ fn an_answer_gets_seals_at_the_listed_places_and_no_others_wherever_it_is_cut() 
     let (sealer, upstream) = (sealer(SECRET, "acme"), upstreams().remove(0));
     let ids = Arc::new(SealedIds {
         if_set: None,
+        unless_set: None,
         unless_false: None,
         places: PLACES.map(String::from).to_vec(),
     });

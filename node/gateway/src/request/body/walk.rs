@@ -247,7 +247,7 @@ impl<'a> Walk<'a> {
             .iter()
             .flat_map(|it| &it.seals);
         let mut conditions = seals
-            .flat_map(|it| [&it.if_set, &it.unless_false])
+            .flat_map(|it| [&it.if_set, &it.unless_set, &it.unless_false])
             .flatten();
         if value.raw != "null" && (key == "store" || conditions.any(|it| it == key)) {
             (self.reader.facts.conditions).push((key.to_owned(), value.raw == "false"));
