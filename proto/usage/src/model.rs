@@ -32,15 +32,32 @@ fn bare(name: &str) -> String {
     name.to_ascii_lowercase().replace('.', "-")
 }
 
+/// Words that name another model of a family, as in `gpt-4o-mini`.
+const VARIANTS: [&str; 4] = ["lite", "mini", "nano", "pro"];
+
+/// True if a bare `name` has that of a `model` in it, and does not go on to that of a variant or a later version.
+fn has_model(name: &str, model: &str) -> bool {
+    let Some((_, rest)) = name.split_once(model) else {
+        return false;
+    };
+    let mut words = rest.split(|it: char| !it.is_ascii_alphanumeric());
+    let (glued, next) = (words.next().unwrap_or(""), words.next().unwrap_or(""));
+    // Dates have more digits than the 1 in `gpt-5.1`.
+    let is_version = model.ends_with(|it: char| it.is_ascii_digit())
+        && next.len() < 3
+        && next.parse::<u8>().is_ok();
+    glued.is_empty() && !is_version && !VARIANTS.contains(&next)
+}
+
 /// True if the `asked` name has the `answered` one in it, as that of a deployment or of a model in one region has.
 pub fn is_named_after(asked: &str, answered: &str) -> bool {
     let (asked, answered) = (bare(asked), bare(answered));
-    asked != answered && asked.contains(&answered)
+    asked != answered && has_model(&asked, &answered)
 }
 
 /// True if an answer names no model, the one that was asked for, or a snapshot of that.
 pub fn is_same_model(asked: &str, answered: &str) -> bool {
-    answered.is_empty() || asked == answered || bare(asked).contains(&bare(answered))
+    answered.is_empty() || asked == answered || has_model(&bare(asked), &bare(answered))
 }
 
 /// True for the search models of OpenAI and Perplexity, which have a fee for each request, whoever resells them.

@@ -306,6 +306,10 @@ fn snapshots_and_folders_make_no_other_model() {
         ("gpt-5", "gpt-5-pro", false),
         ("claude-opus-4", "claude-opus-4-5", false),
         ("deepseek-chat", "deepseek-v4-flash", false),
+        ("gpt-4o-mini", "gpt-4o-2024-08-06", false),
+        ("gpt-5.1", "gpt-5", false),
+        ("gpt-4o", "gpt-4-0613", false),
+        ("prod-gpt-4o-2", "gpt-4o-2024-08-06", true),
     ] {
         assert_eq!(
             weir_usage::is_same_model(asked, answered),
