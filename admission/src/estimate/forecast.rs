@@ -171,6 +171,14 @@ impl Forecast {
         }
     }
 
+    /// Expects from now on what the call is billed for after this `end`.
+    pub(crate) fn adopt(&mut self, end: &KnownEnd<'_>) {
+        let uses = Vec::from_iter(self.0.iter().map(|it| self.own_use(&it.dimension, end)));
+        for (expected, units) in self.0.iter_mut().zip(uses) {
+            expected.estimate = units;
+        }
+    }
+
     /// What to book for a call that has these `plain` prices, in pico-USD for each unit.
     pub fn book<'a>(
         &self,

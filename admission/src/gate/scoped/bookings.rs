@@ -191,6 +191,10 @@ impl Target {
         end.billing.output = heard_for
             .zip(most)
             .map(|(time, most)| (time.saturating_mul(OUTPUT_PER_SECOND) / SECOND).min(most));
+        // A booking that closes without a correction counts its forecast.
+        if let Some(basis) = grant.debits.as_mut().and_then(|it| it.basis.as_mut()) {
+            basis.forecast.adopt(&end);
+        }
         let booked = grant.bill().map(|bill| match grant.basis() {
             Some(basis) => bill.booked(&basis.forecast, &end),
             None => Booked {

@@ -2,7 +2,7 @@
 
 use super::bounds::{Shard, limit, model};
 use crate::make::{amounts, principal, priority, target, tenant};
-use weir_admission::limits::HEARTBEAT_TTL;
+use weir_admission::limits::{BOOKING_MEMORY, HEARTBEAT_TTL};
 use weir_admission::{
     AdjustTenant, AdjustmentId, AdminOutcome, Admit, AdmitOutcome, Asker, Billing, CalendarUnit,
     CallOutcome, DimensionName, EnforcedBy, EstimateCause, Extend, GrantId, LabelName, LabelValue,
@@ -129,6 +129,26 @@ fn a_reservation_ends_with_the_heartbeats_that_were_promised() {
     shard.tick(3 * HEARTBEAT_TTL);
     shard.apply(3 * HEARTBEAT_TTL, &[release(dead, 9).into()]);
     assert_eq!(shard.used(0), 202 + 9);
+}
+
+#[test]
+fn a_call_without_heartbeats_counts_the_output_of_its_time_also_after_its_booking_closes() {
+    let quota = ScopedLimit {
+        dimension: DimensionName::new("output_tokens").unwrap(),
+        overdraft: false,
+        ..credit(100_000)
+    };
+    let mut shard = Shard::new(vec![quota], priced());
+    let ask = Admit {
+        cost_max: amounts(&[("output_tokens", 10_000)]),
+        ..shard.up_to(1, true)
+    };
+    shard.start(0, ask).unwrap();
+    (1..=HEARTBEAT_TTL / SECOND + 1).for_each(|second| shard.tick(second * SECOND));
+    // It may have run until its first heartbeat was due.
+    assert_eq!(shard.used(0), 333);
+    shard.tick(BOOKING_MEMORY + 2 * HEARTBEAT_TTL);
+    assert_eq!((shard.view().open_bookings, shard.used(0)), (0, 333));
 }
 
 #[test]
