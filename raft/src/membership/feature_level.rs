@@ -40,8 +40,8 @@ impl FeatureLevel {
     /// The fifth rules and the fifth format of batches: the leader prices each call, an estimate is marked and can be corrected,
     /// and a followed limit forgets the use that its provider has reset.
     pub const PROVIDER_RESETS: FeatureLevel = FeatureLevel(5);
-    /// The sixth rules, which correct some decisions and need no new format but that of their states. Shards are placed by
-    /// load, and a home may be a node.
+    /// The sixth rules and the sixth format of batches: a tenant's calls cost only that tenant, and some decisions are corrected.
+    /// Shards are placed by load, and a home may be a node.
     pub const FULL_WINDOWS: FeatureLevel = FeatureLevel(6);
     /// The highest level that this program knows.
     pub const NEWEST: FeatureLevel = FeatureLevels::KNOWN.newest();
