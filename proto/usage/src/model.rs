@@ -42,10 +42,10 @@ fn has_model(name: &str, model: &str) -> bool {
     };
     let mut words = rest.split(|it: char| !it.is_ascii_alphanumeric());
     let (glued, next) = (words.next().unwrap_or(""), words.next().unwrap_or(""));
-    // Dates have more digits than the 1 in `gpt-5.1`.
+    // Dates have more digits than the 1 in `gpt-5.1`, and `claude-opus-4-0` is an alias of `claude-opus-4`.
     let is_version = model.ends_with(|it: char| it.is_ascii_digit())
         && next.len() < 3
-        && next.parse::<u8>().is_ok();
+        && next.parse::<u8>().is_ok_and(|it| it > 0);
     glued.is_empty() && !is_version && !VARIANTS.contains(&next)
 }
 

@@ -310,6 +310,7 @@ fn snapshots_and_folders_make_no_other_model() {
         ("gpt-5.1", "gpt-5", false),
         ("gpt-4o", "gpt-4-0613", false),
         ("prod-gpt-4o-2", "gpt-4o-2024-08-06", true),
+        ("claude-opus-4-0", "claude-opus-4-20250514", true),
     ] {
         assert_eq!(
             weir_usage::is_same_model(asked, answered),
