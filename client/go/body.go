@@ -39,8 +39,9 @@ func (s *scan) finish(hasEnded, isBroken bool) *wire.Response {
 	if s.parts == nil {
 		return nil
 	}
-	parts := s.parts.Finish(hasEnded || s.left == 0)
-	lacksEnd := parts.Partial && parts.Error == "" || s.parts.SkipsBody()
+	hasEnded = hasEnded || s.left == 0
+	parts := s.parts.Finish(hasEnded)
+	lacksEnd := parts.Partial && parts.Error == "" || s.parts.SkipsBody() && !hasEnded
 	s.parts = nil
 	if parts.Background {
 		s.grant.call.client.warnOnce("a call has started a batch or other background work, whose use is not billed until you report it: " +

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/iotest"
 	"time"
 )
 
@@ -352,4 +353,23 @@ func TestABodyThatItsUpstreamBreaksOffHasFailedAndIsBilledLikeAClosedOne(t *test
 		prices[verdict] = receipt.PriceUSD
 	}
 	same(t, prices["failed"], prices["ok"])
+}
+
+func TestABodyThatIsNotScannedHasFailedIfItBreaksOff(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, twoUpstreams, Options{})
+	const text = `{"id":"r1"}`
+	for length, verdict := range map[int64]string{int64(len(text)) + 1: "failed", int64(len(text)): "ok"} {
+		grant := r.admit(Call{Target: r.target, Cost: one, Upstreams: both})
+		body := io.MultiReader(strings.NewReader(text), iotest.ErrReader(io.ErrUnexpectedEOF))
+		base := stub(func() *http.Response {
+			return &http.Response{StatusCode: 200, ContentLength: length, Body: io.NopCloser(body)}
+		})
+		response, err := (&http.Client{Transport: grant.Transport(base)}).Post("http://replica/v1/responses/r1/cancel", "", nil)
+		succeeds(t, err)
+		_, err = io.ReadAll(response.Body)
+		same(t, err, io.ErrUnexpectedEOF)
+		_, err = grant.Wait(t.Context())
+		same(t, []any{err, grant.call.receipt.Verdict}, []any{nil, verdict})
+	}
 }

@@ -39,6 +39,22 @@ test("a stream that its upstream breaks off has failed, and is billed like one t
   ]);
 });
 
+test("a body that is not scanned has failed too if its upstream breaks it off", async (t) => {
+  const { weir } = new Probe(t);
+  for (const isBroken of [true, false]) {
+    let breakOff = (): unknown => undefined;
+    const url = await serve(t, (request, response) => {
+      response.writeHead(200).write('{"id":');
+      breakOff = () => request.socket.destroy();
+    });
+    const grant = await weir.admit({ target: await target([], POLICY), cost: ONE, upstreams });
+    const response = await weir.fetchFor(grant)(new URL("/v1/responses/r1/cancel", url), { method: "POST" });
+    if (isBroken) breakOff();
+    await (isBroken ? assert.rejects(response.text()) : response.body?.cancel());
+    assert.equal((await grant.release()).verdict, isBroken ? "failed" : "ok");
+  }
+});
+
 test("an SDK's timeout counts against an upstream, and its caller's abort does not", async (t) => {
   const { weir } = new Probe(t);
   for (const isLeft of [true, false]) {
