@@ -62,7 +62,8 @@ func (r Result) isRefusal(response *wire.Response) bool {
 	if response == nil {
 		return r.ConnectionFailed || r.Outcome == OutcomeThrottled
 	}
-	status, text := response.Status, strings.ToLower(cmp.Or(r.ErrorBody, response.Error))
+	// Not the whole body, which may repeat words of the request.
+	status, text := response.Status, strings.ToLower(response.Error)
 	// Only a stream's output is measured. Any other answer shows its output by its usage.
 	hasOutput := response.Usage != ""
 	if response.OutputBytes != nil {

@@ -329,6 +329,19 @@ func TestAnUpstreamIsBlamedAsInTheOtherClients(t *testing.T) {
 	}
 }
 
+func TestWordsThatAnErrorRepeatsOfTheRequestBlameNoUpstream(t *testing.T) {
+	t.Parallel()
+	for body, want := range map[string]bool{
+		`{"error":{"message":"Invalid value","input":"Where is my API key?"}}`: false,
+		`{"error":{"message":"Invalid value: 'Where is my API key?'"}}`:        false,
+		`{"error":{"message":"The organization 'acme' has been disabled."}}`:   true,
+	} {
+		result := Result{Status: 400, ErrorBody: body}
+		response, err := result.checked()
+		same(t, []any{body, err, result.isRefusal(response)}, []any{body, nil, want})
+	}
+}
+
 func TestABodyThatItsUpstreamBreaksOffHasFailedAndIsBilledLikeAClosedOne(t *testing.T) {
 	t.Parallel()
 	const text = `data: {"choices":[{"delta":{"content":"12345678"}}]}` + "\n\n"

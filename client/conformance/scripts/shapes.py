@@ -72,6 +72,8 @@ def reworded(chance: Random, reply: Response, *, with_headers: bool) -> Response
     """The same reply with other line ends, comments that keep a stream alive, a longer error, or further headers."""
     body, echo = reply.body, chance.choice(ECHOES)
     if reply.status >= 400 and chance.random() < 0.3:
+        # An echo before the cause can take that out of the redacted text, by which nodes, TypeScript and Go judge a
+        # failover. Rust and Python search the whole body.
         body = re.sub('"message":"[^"]*', lambda it: f'"input":"the prompt",{it[0]} {echo}', body)
         body = body.replace("</html>", f" {echo}</html>")
     elif reply.content_type.startswith("text/event-stream"):
