@@ -55,6 +55,25 @@ func lasting(request wire.Release) wire.Release {
 	return request
 }
 
+// aged returns a lasting release with what is left of its wait.
+func aged(request wire.Release, age time.Duration) wire.Release {
+	request.RetryAfter = wire.Millis(max(request.RetryAfter.Duration()-age, 0))
+	return request
+}
+
+// aging is a release that is repeated. Each try is encoded anew, and leaves out what is out of date by then.
+type aging struct {
+	request wire.Release
+	age     func() time.Duration
+}
+
+func (a aging) MarshalJSON() ([]byte, error) {
+	if age := a.age(); age >= freshFor {
+		return json.Marshal(aged(lasting(a.request), age))
+	}
+	return json.Marshal(a.request)
+}
+
 // keepRelease returns false if there is no room, the client is closed, or the cluster corrects no estimates.
 func (c *Client) keepRelease(target string, request wire.Release, endedAt time.Time) bool {
 	if !c.nodes.Level.IsAtLeast5() || c.background.Err() != nil {
@@ -153,8 +172,8 @@ func (c *Client) stopAwaiting(queue *keptQueue) {
 // tryKept sends a release once. Without an answer it goes behind the others, so that one which no node takes holds up none.
 // One that is given up counts as declined.
 func (c *Client) tryKept(target string, queue *keptQueue, release *keptRelease) wire.Reply {
-	age, request, done := c.kept.now().Sub(release.endedAt), release.request, wire.Done{}
-	request.RetryAfter = wire.Millis(max(request.RetryAfter.Duration()-age, 0))
+	age := c.kept.now().Sub(release.endedAt)
+	request, done := aged(release.request, age), wire.Done{}
 	reply := wire.Reply{Outcome: wire.Declined, Err: c.background.Err()}
 	if age >= keptFor {
 		reply.Err = errors.New("no node has answered for 24 hours")

@@ -159,3 +159,31 @@ func TestKeptReleasesLeaveRoomForThoseOfOtherTargets(t *testing.T) {
 	succeeds(t, err)
 	fails(t, r.Close(), ErrUnavailable)
 }
+
+func TestAReleaseThatIsStillRepeatedLeavesOutWhatIsOutOfDate(t *testing.T) {
+	t.Parallel()
+	r := newKeptRig(t, 5)
+	r.deliverFor = patience
+	release := func(age time.Duration, status int, headers map[string]string) string {
+		r.dead.Store("a", nil)
+		grant, err := r.Admit(t.Context(), Call{Target: "a", Cost: one})
+		succeeds(t, err)
+		tries := r.tries.Load()
+		grant.call.release(Result{}, &wire.Response{Status: status, Headers: headers})
+		eventually(t, "a first try", func() bool { return r.tries.Load() > tries })
+		r.passed.Add(int64(age))
+		// The next one may have been encoded already.
+		tries = r.tries.Load()
+		eventually(t, "two more tries", func() bool { return r.tries.Load() > tries+1 })
+		r.dead.Delete("a")
+		_, err = grant.Wait(t.Context())
+		succeeds(t, err)
+		return string(grant.Handle())
+	}
+	for age, want := range map[time.Duration]bool{freshFor - time.Second: true, freshFor: false} {
+		response := r.field(release(age, 200, map[string]string{"x-ratelimit-remaining-requests": "0"}), "response")
+		same(t, []any{age, response.(map[string]any)["headers"] != nil}, []any{age, want})
+	}
+	grant := release(freshFor, 429, map[string]string{"retry-after": "12"})
+	same(t, []any{r.field(grant, "outcome"), r.field(grant, "retry_after_ms"), r.field(grant, "response")}, []any{"throttled", 2000.0, nil})
+}

@@ -66,6 +66,8 @@ const (
 	deliveriesMax = 16_384
 	// How long one is repeated at first. By then the slots of a usual TTL have been freed anyway.
 	deliverFor = 30 * time.Second
+	// How long a release passes on what the provider said of its limits, as in the other clients.
+	freshFor = 10 * time.Second
 	// How long a release is kept after that, from feature level 5: half of the time in which it corrects an estimate.
 	keptFor = 24 * time.Hour
 	// How long the cluster remembers the report of an ungated call. It would charge a later one as another call.

@@ -159,15 +159,20 @@ func (c *Client) warnOfInvalid(target string, err error) {
 
 // sendRelease sends all of a release that the cluster takes.
 func (c *Client) sendRelease(ctx context.Context, request wire.Release, done *wire.Done) wire.Reply {
+	began := c.kept.now()
+	send := func() wire.Reply {
+		body := aging{request, func() time.Duration { return c.kept.now().Sub(began) }}
+		return c.deliver(ctx, &c.releases, deliverFor, "/v1/release", body, done)
+	}
 	// The level is unknown only to a process that has nothing but a handle, and may not ask for it.
 	if (request.Response != nil || request.ConnectionFailed) && !c.nodes.Level.IsBefore5() {
-		if reply := c.deliver(ctx, &c.releases, deliverFor, "/v1/release", request, done); !reply.NamesUnknownField() {
+		if reply := send(); !reply.NamesUnknownField() {
 			return reply
 		}
 		c.nodes.Level.Lower()
 	}
 	request.Response, request.ConnectionFailed = provider.ForOlderCluster(request.Response), false
-	return c.deliver(ctx, &c.releases, deliverFor, "/v1/release", request, done)
+	return send()
 }
 
 // Handle is opaque text with which any process can release a call; see [Client.Release].

@@ -33,20 +33,23 @@ def draw(seed: int) -> Round:
     plots += {"open": [_draws] * 6, "local": [_share] * 6, "closed": [_sequence] * 6}[mode]
     plots += [_denied] * 3 + [_exchanges] * 8 + [_odd] * 2
     scripts = [plot(chance, number, is_local=mode == "local") for number, plot in enumerate(plots)]
+    is_long = seed % 4 == 0
     return Round(
         seed=seed,
         mode=mode,
         outage="killed" if seed % 8 in (0, 1, 3, 6) else "cut_off",
-        is_long=seed % 4 == 0,
+        is_long=is_long,
         spell=SPELLS[seed % 3],
-        scripts=[replace(it, calls=tuple(_reworded(chance, call) for call in it.calls)) for it in scripts],
+        scripts=[replace(it, calls=tuple(_reworded(chance, call, is_long) for call in it.calls)) for it in scripts],
     )
 
 
-def _reworded(chance: Random, call: Call) -> Call:
-    # The clock decides whether a release that has met an outage still has the headers about limits.
+def _reworded(chance: Random, call: Call, is_long: bool) -> Call:
+    # The clock decides whether a release that has met a short outage still has the headers about limits.
     with_headers = call.runs_until != "outage"
     replies = (it and shapes.reworded(chance, it, with_headers=with_headers) for it in call.replies)
+    if is_long and not with_headers:
+        replies = (it and it._replace(headers=it.headers + shapes.HEADERS[0]) for it in replies)
     return replace(call, replies=tuple(replies))
 
 
