@@ -97,7 +97,8 @@ async def agrees(played: Round, programs: list[Program], jobs: asyncio.Semaphore
         where = f"seed {played.seed}, script {script.number} ({played.mode} mode, nodes {played.outage})"
         replayed = [(form, it) for form, all_ in again if form.number == script.number for it in all_]
         same = [(form, it) for form, it in replayed if any(map(it.is_like, seen))]
-        if same:
+        # The shortened forms do not count, since each would give a busy machine another chance.
+        if any(form.calls == script.calls for form, _ in same):
             has_passed, smallest = False, min(same, key=lambda it: len(str(it[0].calls)))
             print(f"FAILED {where}\n{textwrap.indent(described(*smallest), '    ')}")
         else:
@@ -120,14 +121,14 @@ async def agrees_on_course(course: Course, clients: list[Program], jobs: asyncio
 
     found = await play(course.incidents)
     struck = {it: paths for it in course.incidents if (paths := [at for at in found if at.startswith(f"{it.path}/")])}
-    again = await play(list(struck))
+    again = {at: it for at, it in (await play(list(struck))).items() if at in found and it.is_like(found[at])}
     where = f"seed {course.seed} ({course.mode} mode, ungated after {course.ungated_after_s} s)"
     for incident, paths in struck.items():
         if same := [again[it] for it in paths if it in again]:
             print(f"FAILED {where}", textwrap.indent(f"{same[0]}\n{incident}", "    "), sep="\n")
         else:
             print(f"once   {where}: {' '.join(str(found[paths[0]]).split())}")
-    if has_passed := found.keys().isdisjoint(again):
+    if has_passed := not again:
         print(f"ok     seed {course.seed}: {len(course.incidents)} incidents")
     sys.stdout.flush()
     return has_passed

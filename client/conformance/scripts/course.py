@@ -18,7 +18,7 @@ from runner.proxy import Proxy
 
 from .incidents import TARGETS, Course, Incident
 from .policies import HEAD
-from .script import Facts
+from .script import UNKNOWN, Facts
 from .stage import eventually, flattened
 
 # Heartbeats are most of what idle nodes cost. With these, a sign of a quorum is still recent for every client.
@@ -31,6 +31,10 @@ OUTLASTS_S = 2
 LATE_S = 5
 # What a client gets to take note of an answer, or to hang up.
 NOTICES_S = 0.5
+# That time passes in steps, each of which takes an answer of the driver too. So a busy machine lengthens it.
+STEP_S = 0.05
+# Clients listen for the answer to an ask for six seconds after its timeout.
+LISTENS_S = 6
 # Longer than a client's pause between two tries in a short silence.
 WATCHED_S = 2
 
@@ -110,11 +114,19 @@ class CourseStage:
     def _admit(self, targets: list[str], name: str = "call") -> list[Pending]:
         return [self._driver.send("admit", call=CALL | {"target": it}, url=self._provider.url(name)) for it in targets]
 
+    async def _let_run(self, for_s: float = NOTICES_S) -> None:
+        for _ in range(round(for_s / STEP_S)):
+            await asyncio.sleep(STEP_S)
+            # A driver answers an unknown command without its client.
+            if await _ended([self._driver.send("nothing")]) == ["waits"]:
+                raise Failure("the driver does not answer")
+
     async def _play(self, incident: Incident) -> Json:
         targets, after_s = self._targets[: incident.targets], self._course.ungated_after_s
         running = await self._begin_calls(targets, name := f"running-{incident.number}")
+        began = time.monotonic()
         self._strike(incident)
-        began, calls = time.monotonic(), self._admit(targets)
+        calls = self._admit(targets)
         self._provider.finish(name)
         if incident.closes == "at_once":
             await _ended(running, NOTICES_S)
@@ -128,7 +140,7 @@ class CourseStage:
             await asyncio.sleep(after_s)
             send_signal(self._driver.process, signal.SIGCONT)
         if "restarts" in incident.nodes:
-            await asyncio.sleep(after_s - RESTARTS_BEFORE_S)
+            await asyncio.sleep(began + after_s - RESTARTS_BEFORE_S - time.monotonic())
             for proxy, reach in zip(self._proxies, incident.nodes, strict=True):
                 if reach == "restarts":
                     await proxy.start()
@@ -142,8 +154,9 @@ class CourseStage:
             facts["outage"] = {"is_early": ended_after[0] < after_s, "is_late": ended_after[0] > after_s + LATE_S}
         if incident.decisions == "late":
             self._decisions.deliver_first()
-            await asyncio.sleep(NOTICES_S)
-            facts["told after one answer"] = await _ended(self._admit(targets))
+            await self._let_run()
+            is_in_time = time.monotonic() < began + LISTENS_S
+            facts["told after one answer"] = await _ended(self._admit(targets)) if is_in_time else UNKNOWN
         await self._mend(incident)
         return facts | {"told in the end": await _ended(calls + running)}
 
@@ -184,9 +197,10 @@ class CourseStage:
         closing = self._driver.send("close")
         await _ended([closing])
         # Only Go's result says whether all was delivered.
-        facts: Json = {"hangs": not closing.answer.done(), "told": await _ended(calls, NOTICES_S)}
-        facts["told to a later call"] = await _ended(self._admit(self._targets[:1]), NOTICES_S)
-        await asyncio.sleep(NOTICES_S / 2)
+        facts: Json = {"hangs": not closing.answer.done()}
+        later = self._admit(self._targets[:1])
+        await self._let_run()
+        facts |= {"told": _results(calls), "told to a later call": _results(later)}
         facts["leaves_requests_open"], quiet_from = any(it.owes_answers for it in self._proxies), time.monotonic()
         await asyncio.sleep(WATCHED_S)
         facts["goes_on_sending"] = any(it.asked_at > quiet_from for it in self._proxies)

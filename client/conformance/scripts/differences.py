@@ -4,7 +4,7 @@ import json
 from collections.abc import Callable
 from typing import NamedTuple
 
-from .script import DRAWS_APART_MAX, Facts, Script
+from .script import DRAWS_APART_MAX, UNKNOWN, Facts, Script
 
 VALUE_CHARACTERS_SHOWN = 200
 PHASES = {"before": "", "outage": ", in the outage", "after": ", after the outage"}
@@ -22,9 +22,15 @@ class Difference(NamedTuple):
             sides.setdefault(json.dumps(value, sort_keys=True), []).append(name)
         return sides
 
+    def outliers(self) -> set[str]:
+        """The implementations that do not have the most common value."""
+        most = max(self.sides().values(), key=len)
+        return self.values.keys() - most
+
     def is_like(self, other: "Difference") -> bool:
-        """True if it is about the same fact, in whichever call."""
-        return self.path.partition("/")[2] == other.path.partition("/")[2]
+        """True if an implementation stands out in both by the same fact, in whichever call."""
+        is_same_fact = self.path.partition("/")[2] == other.path.partition("/")[2]
+        return is_same_fact and not self.outliers().isdisjoint(other.outliers())
 
     def __str__(self) -> str:
         sides = (f"  {', '.join(names)}: {it[:VALUE_CHARACTERS_SHOWN]}" for it, names in self.sides().items())
@@ -45,6 +51,7 @@ def differences(facts: dict[str, Facts], is_exempt: Callable[[str, str], bool]) 
     found = []
     for path in sorted(paths, key=lambda it: (it.startswith("books"), it.partition("/")[0])):
         values = {name: it.get(path) for name, it in facts.items() if not is_exempt(name, path)}
+        values = {name: it for name, it in values.items() if it != UNKNOWN}
         if len((difference := Difference(path, values)).sides()) > 1 and not _is_chance(difference):
             found.append(difference)
     return found

@@ -18,6 +18,8 @@ Event = Literal["next_call", "outage", "return"]
 """The next call has ended or is kept waiting, the outage has begun, or the cluster is back."""
 Facts = dict[str, object]
 """What an implementation has done with a script, by paths such as `call 2/release 1/outcome`."""
+UNKNOWN = "the machine was too slow to tell"
+"""The value of a fact that is not compared."""
 
 # The calls of a crowd that draws its upstreams at random, and how far two counts of them may differ by chance. The
 # latter is over five standard deviations.

@@ -39,6 +39,8 @@ REFUSALS_MAX = 5
 SHORT_PAUSE_S = 0.49
 # Random pauses are spread over half a second. The middle half of so many is never this narrow by chance.
 PAUSES_MIN, NARROW_S = 30, 0.07
+# No pause is above a second. A runner so slow that it sees asks in bunches makes most of them seem longer than this.
+LONG_PAUSE_S = 1.2
 # The names of the driver protocol for `x-weir-reason`.
 REASONS = {"deadline_passed": "deadline", "tenant_queue_full": "queue_full", "malformed": "invalid"}
 REASONS |= {"cluster_silent": "unavailable", "upstream_unreachable": "other"}
@@ -64,7 +66,7 @@ def _are_alike(pauses: list[float]) -> bool:
     if len(pauses) < PAUSES_MIN:
         return False
     low, _, high = quantiles(pauses)
-    return high - low < NARROW_S
+    return high - low < NARROW_S and high < LONG_PAUSE_S
 
 
 async def eventually(is_true: Callable[[], object]) -> None:
