@@ -45,6 +45,11 @@ impl Balance<'_> {
         self.counter.earliest(&self.gauge, need)
     }
 
+    /// See [`Counter::fits_beside_overdraft`].
+    pub(super) fn fits_beside_overdraft(&self, need: Need) -> bool {
+        self.counter.fits_beside_overdraft(&self.gauge, need)
+    }
+
     /// See [`Counter::resets_at`].
     pub(super) fn resets_at(&self) -> Option<Time> {
         self.counter.resets_at(&self.gauge)

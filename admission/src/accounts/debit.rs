@@ -102,8 +102,13 @@ impl Accounts {
         };
         if let Some(least) = least.filter(|_| limit.kind == ScopedKind::Fixed) {
             debit.refundable = units.saturating_sub(least);
-            let add = |sum: u64| sum.saturating_add(debit.refundable);
-            self.table.change_refundable(&debit, add);
+            if let Some((counter, mark)) = self.table.debited(&debit) {
+                counter.change_refundable(mark, |sum| sum.saturating_add(debit.refundable));
+                // A prepaid grant stands for many calls.
+                if limit.overdraft && charge.calls == 0 {
+                    counter.change_overdraft(mark, |part| part.max(debit.refundable));
+                }
+            }
         }
         debits.list.push(debit);
         if let Some(ttl) = limit.ttl.filter(|_| units > 0) {
@@ -233,8 +238,12 @@ impl Accounts {
         self.leases.watches.remove(debits.watch.take());
         for debit in debits.list.iter_mut().filter(|it| it.refundable > 0) {
             let units = std::mem::take(&mut debit.refundable);
-            self.table
-                .change_refundable(debit, |sum| sum.saturating_sub(units));
+            if let Some((counter, mark)) = self.table.debited(debit) {
+                counter.change_refundable(mark, |sum| sum.saturating_sub(units));
+                if counter.change_overdraft(mark, |part| if part == units { 0 } else { part }) {
+                    self.queues.account_changed(now, debit.account);
+                }
+            }
         }
     }
 

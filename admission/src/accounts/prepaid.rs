@@ -94,8 +94,9 @@ impl Accounts {
                 .refundable
                 .min(at(&revision.new.running, tracked.index));
             let unexpected = std::mem::replace(&mut debit.refundable, kept).saturating_sub(kept);
-            self.table
-                .change_refundable(debit, |sum| sum.saturating_sub(unexpected));
+            if let Some((counter, mark)) = self.table.debited(debit) {
+                counter.change_refundable(mark, |sum| sum.saturating_sub(unexpected));
+            }
             // The earlier charge differs from the debit if a new policy counts the dimension in another way. The debit
             // is then left as it is.
             if old.paced != debit.units {

@@ -347,7 +347,15 @@ impl Accounts {
         {
             return open;
         }
-        let earliest = balance.earliest(need);
+        let whole = Need {
+            cost: at(&charge.units, tracked.index),
+            ..need
+        };
+        let earliest = if limit.overdraft && balance.fits_beside_overdraft(whole) {
+            now
+        } else {
+            balance.earliest(need)
+        };
         earliest.max(open).max(terms.spent_until)
     }
 

@@ -98,6 +98,9 @@ pub(crate) struct Tally {
     /// The part of the `used` units that may still be refunded: what running calls were charged above their lowest
     /// possible cost.
     refundable: u64,
+    /// With an overdraft, the largest part of `refundable` that one running call is known to have. That call may overdraw the
+    /// limit, so this part keeps out no call that fits without it. It is 0 after the end of a call with such a part.
+    overdraft: u64,
 }
 
 /// Methods that read a counter.
@@ -138,6 +141,16 @@ impl Counter {
             Counter::Fixed(tally) => tally.within(gauge.window).refundable,
             Counter::Sliding(_) | Counter::Bucket(_) | Counter::Slots(_) => 0,
         }
+    }
+
+    /// True if a call and those ahead of it fit wholly, unless the one call that may overdraw the limit does so.
+    pub(crate) fn fits_beside_overdraft(&self, gauge: &Gauge, need: Need) -> bool {
+        let Counter::Fixed(tally) = self else {
+            return false;
+        };
+        let tally = tally.within(gauge.window);
+        let others = tally.used.saturating_sub(tally.overdraft);
+        others.saturating_add(need.cost).saturating_add(need.ahead) <= gauge.raised_cap()
     }
 
     /// When all use that the counter has now will have expired; for a fixed window, its next reset. `None` for a limit
@@ -245,6 +258,19 @@ impl Counter {
             && tally.window == mark / 2
         {
             tally.refundable = change(tally.refundable);
+        }
+    }
+
+    /// Like [`Counter::change_refundable`], for the part of the call that may overdraw the limit. Returns whether that has changed.
+    pub(crate) fn change_overdraft(&mut self, mark: u64, change: impl Fn(u64) -> u64) -> bool {
+        match self {
+            Counter::Fixed(tally) if tally.window == mark / 2 => {
+                let new = change(tally.overdraft);
+                std::mem::replace(&mut tally.overdraft, new) != new
+            }
+            Counter::Fixed(_) | Counter::Sliding(_) | Counter::Bucket(_) | Counter::Slots(_) => {
+                false
+            }
         }
     }
 
@@ -427,7 +453,7 @@ canonical!(Tally {
     window,
     used,
     carried,
-    refundable
+    refundable; V6: overdraft
 });
 
 impl Canonical for Counter {

@@ -346,17 +346,12 @@ impl Table {
         }
     }
 
-    /// Applies `change` to the sum of units that running calls may get refunded, in the fixed window's counter that
-    /// `debit` was charged to. Does nothing if that counter has been reset or created anew since, or is of another
-    /// kind.
-    pub(super) fn change_refundable(&mut self, debit: &Debit, change: impl Fn(u64) -> u64) {
+    /// The counter that `debit` was charged to, with the mark of that charge. `None` if it has been reset or created anew since.
+    pub(super) fn debited(&mut self, debit: &Debit) -> Option<(&mut Counter, u64)> {
         let (since, mark) = debit.mark;
         self.note_change(debit.account);
-        let account = self.accounts.get_mut(debit.account);
-        let counters = account.into_iter().flat_map(|it| &mut it.counters);
-        for kept in counters.filter(|kept| kept.limit == debit.limit && kept.since == since) {
-            kept.counter.change_refundable(mark, &change);
-        }
+        let kept = self.kept_mut(debit.account, debit.limit)?;
+        (kept.since == since).then_some((&mut kept.counter, mark))
     }
 
     /// A limit's counter in an account, if there is one.

@@ -108,6 +108,20 @@ fn only_one_call_overdraws_and_the_last_cent_can_be_spent() {
 }
 
 #[test]
+fn the_call_that_may_overdraw_keeps_out_no_call_that_fits_without_it() {
+    let mut shard = Shard::new(vec![credit(100)], priced());
+    let grants = [500, 60, 39, 1].map(|most| shard.start(0, shard.up_to(most, false)));
+    // The first call costs at least 1.
+    assert_eq!(grants.map(|it| it.is_some()), [true, true, true, false]);
+
+    // What that call has really used keeps the others out.
+    let mut shard = Shard::new(vec![credit(100)], priced());
+    let dear = shard.start(0, shard.up_to(500, false)).unwrap();
+    shard.apply(0, &[release(dear, 400).into()]);
+    assert_eq!(shard.start(0, shard.up_to(1, false)), None);
+}
+
+#[test]
 fn a_reservation_ends_with_the_heartbeats_that_were_promised() {
     let mut shard = Shard::new(vec![credit(1_000)], priced());
     let [alive, dead, _] =
