@@ -105,6 +105,8 @@ def test_the_guide_to_hosted_providers_runs_as_written(tmp_path: Path, mock: str
         for step in steps:
             output = reader.run(shell, step)
             assert output.strip() or step.command != "python hello.py"
+        shared = "weir ctl --data weir-data key create intern --tenant ci --budget '$1/month' 2>&1 || true"
+        assert "is the whole tenant's" in typed(shell, shared)
         assert "$500" in typed(shell, "weir ctl --data weir-data quota llm --tenant ci")
         assert "eve" in typed(shell, "weir ctl --data weir-data tenants llm")
         assert "check the spelling" in typed(shell, "weir ctl --data weir-data tenant llm evee --cap budget=1usd 2>&1")

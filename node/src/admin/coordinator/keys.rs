@@ -29,11 +29,7 @@ impl Coordinator {
             .into_iter()
             .filter(|it| is_among(&key.targets, &it.target))
         {
-            update.tenant = if key.tenant.is_empty() {
-                key.name.clone()
-            } else {
-                key.tenant.clone()
-            };
+            update.tenant = tenant_of(&key.name, &key.tenant).to_owned();
             if let Err(error) = self
                 .change(caller, Method::UpdateTenant, &update)
                 .anywhere()
@@ -63,6 +59,12 @@ impl Coordinator {
                 "is one tenant's, so a key for several cannot have one; give each its own with `weir ctl tenant --cap`",
             ));
         }
+        if let Some(other) = self.other_key_of_tenant(caller, key).await? {
+            return Err(wrong(&format!(
+                "is the whole tenant's, and would also apply to its key {other:?}; leave it out, give this key a tenant of its own, \
+                 or change the tenant's budget with `weir ctl tenant --cap`"
+            )));
+        }
         let (mut updates, mut request) = (Vec::new(), wire::ListTargetsRequest::default());
         loop {
             let page = self.list_targets(caller, request.clone()).await?;
@@ -90,6 +92,30 @@ impl Coordinator {
             .filter(|it| !it.is_empty())
             .ok_or_else(|| wrong(rule))
     }
+
+    /// The name of a key that has the same tenant as the new `key`, and another name.
+    async fn other_key_of_tenant(
+        &self,
+        caller: &Caller,
+        key: &wire::CreateKeyRequest,
+    ) -> Result<Option<String>, WireError> {
+        let tenant = tenant_of(&key.name, &key.tenant);
+        let request = wire::ListKeysRequest {
+            name: String::new(),
+            tenant: tenant.to_owned(),
+        };
+        let caller = self.admin.authorize(caller, Method::ListKeys)?;
+        let access = self.admin.shards.access();
+        let listed = access.list_keys(&caller, &request).await?;
+        // A key for several tenants has no budget of its own to lose.
+        let mut of_tenant = listed.keys.into_iter().filter(|it| it.tenants.is_empty());
+        Ok(of_tenant.find(|it| it.name != key.name).map(|it| it.name))
+    }
+}
+
+/// A key that names no tenant is its own.
+fn tenant_of<'a>(name: &'a str, tenant: &'a str) -> &'a str {
+    if tenant.is_empty() { name } else { tenant }
 }
 
 fn is_among(patterns: &[String], name: &str) -> bool {
