@@ -40,7 +40,7 @@ func (d *departure) leaveOn(grant *Grant) *departure {
 }
 
 // sendInTime is send for a call that asks again if its grant is late at the write. Nothing was sent if the error is [unadmitted].
-func (t *Transport) sendInTime(request *http.Request, grant *Grant, answers int64) (*http.Response, *failure, error) {
+func (t *Transport) sendInTime(request *http.Request, grant *Grant, answers int64, deadline time.Time) (*http.Response, *failure, error) {
 	for {
 		// A stream cannot be sent again, and must not wait in the queue with a connection that others may need.
 		d := &departure{mayRenew: request.Body == nil || request.GetBody != nil}
@@ -50,7 +50,9 @@ func (t *Transport) sendInTime(request *http.Request, grant *Grant, answers int6
 			return response, failure, err
 		}
 		if a := grant.call.attempt; next.err == nil {
-			*next = a.await(request.Context(), a.deadline, time.Time{})
+			// The first call of a task that can be deferred has asked without the request's deadline.
+			a.deadline = deadline
+			*next = a.await(request.Context(), deadline, time.Time{})
 		}
 		if grant = next.grant; grant == nil {
 			return nil, nil, unadmitted{next.err}

@@ -65,3 +65,33 @@ func TestAGrantThatIsLateAtTheWriteIsReplaced(t *testing.T) {
 		})
 	}
 }
+
+func TestATaskWhoseGrantIsLateWaitsNoLongerThanItsRequestMay(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, roomy, Options{})
+	var window atomic.Int64
+	var hasDialed atomic.Bool
+	r.inject(func(w http.ResponseWriter, request *http.Request, node http.Handler) {
+		if request.URL.Path == "/v1/admit" && hasDialed.Load() {
+			problem(w, 429, `"reason": "DEFERRED", "retry_in_ms": 100`)
+			return
+		} else if request.URL.Path == "/v1/admit" {
+			window.Store(int64(bodyOf(request)["send_within_ms"].(float64)))
+		}
+		node.ServeHTTP(w, request)
+	})
+	base := &http.Transport{DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+		hasDialed.Store(true)
+		time.Sleep(time.Duration(window.Load())*time.Millisecond + time.Second)
+		return new(net.Dialer).DialContext(ctx, network, address)
+	}}
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	url := serve(t, func(http.ResponseWriter, *http.Request) { t.Error("the request was sent") })
+	request, err := http.NewRequestWithContext(WithDeferral(ctx, "task", time.Second), http.MethodGet, url, nil)
+	succeeds(t, err)
+	gated := &Transport{Client: r.Client, Target: r.target, Base: base, Terms: Terms{Cost: one, MaxWait: 2 * time.Second}}
+	response, err := gated.RoundTrip(request)
+	succeeds(t, err)
+	same(t, []any{response.Header.Get("X-Weir-Reason"), hasDialed.Load()}, []any{"deadline", true})
+}

@@ -63,7 +63,7 @@ func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 			closeBody(request)
 			return t.notAdmitted(request, err, throttled, terms.Cost == nil)
 		}
-		response, failure, err := t.sendInTime(request, grant, estimate.Answers)
+		response, failure, err := t.sendInTime(request, grant, estimate.Answers, call.Deadline)
 		if refusal, ok := err.(unadmitted); ok {
 			return t.notAdmitted(request, refusal.error, throttled, terms.Cost == nil)
 		}
