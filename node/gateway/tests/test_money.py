@@ -69,6 +69,21 @@ def test_a_bill_is_settled_only_if_it_is_sure(rig: Rig, more: dict[str, object],
     assert rig.weir.ledger(tenant=tenant) == ((price, 0) if is_settled else (0, price))
 
 
+@pytest.mark.parametrize(("name", "times"), [("chat", 1), ("quick", 10)])
+def test_a_renamed_model_without_a_price_is_billed_by_its_answer(rig: Rig, name: str, times: int) -> None:
+    own, tenant = unique("own"), unique("t")
+    rig.weir.apply(target(own, more='prices.model."*" = { input_tokens = "9999", output_tokens = "9999" }'))
+    config = routes(rig.mock.port, ({"prefix": "/own/v1", "target": own}, {"models": {name: "dear"}}))
+    rig.gateway = rig.stack.enter_context(gateway(rig.directory / own, rig.weir, config).running())
+    usage = {"prompt_tokens": 100, "completion_tokens": 1}
+    rig.mock.script(
+        Reply([dumps({"choices": [{"finish_reason": "stop"}], "usage": usage, "model": "dear"})], 200, JSON)
+    )
+    rig.served(ask(model=name).at(OWN).plus({"x-weir-tenant": tenant}))
+    eventually(lambda: any(rig.weir.ledger(own, tenant=tenant)), "a booking", PATIENCE_S, every=0.01)
+    assert rig.weir.ledger(own, tenant=tenant) == ((100 * INPUT_PRICE + OUTPUT_PRICE) * times, 0)
+
+
 @pytest.mark.parametrize(("limits", "allow", "status"), [(BUDGET, [], 403), (BUDGET, ["unbilled"], 200), ("", [], 200)])
 def test_a_batch_does_not_go_round_a_budget(rig: Rig, limits: str, allow: list[str], status: int) -> None:
     use_target(rig, limits, allow=["POST batches", *allow])

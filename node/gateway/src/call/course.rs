@@ -1,6 +1,7 @@
 //! Takes a call through its tries: waits for each grant that the failover asks for, sends the call, and keeps the best answer.
 
 use super::failover::{Ask, Outcome, Tries};
+use super::outline::Outline;
 use super::queue::{Admission, with_pin};
 use super::room::RoomPlace;
 use super::send::{Tried, Try, Untried};
@@ -140,7 +141,7 @@ impl<'a> Exchange<'a> {
             self.record.is_ungated = guard.is_ungated();
             self.record.upstream = Some(upstream.clone());
             let awaited = admission.note_send();
-            let one_try = self.one_try(&admission.prepared, tries, admission.outline.has_budget);
+            let one_try = self.one_try(&admission.prepared, tries, &admission.outline);
             let overdue_at = awaited
                 .as_ref()
                 .and_then(Awaited::probe_ends_at)
@@ -151,7 +152,7 @@ impl<'a> Exchange<'a> {
             } else {
                 // The search for another upstream makes the request anew, while this one may still be answered.
                 let prepared = Box::new(admission.prepared.clone());
-                let one_try = self.one_try(&prepared, tries, admission.outline.has_budget);
+                let one_try = self.one_try(&prepared, tries, &admission.outline);
                 let elsewhere = Box::pin(admission.instead_of_silent(tries, overdue_at, late_at));
                 Box::pin(one_try.send(guard, awaited, elsewhere)).await
             };
@@ -171,7 +172,7 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    fn one_try<'p>(&self, prepared: &'p Prepared, tries: &Tries, sends_heartbeats: bool) -> Try<'p>
+    fn one_try<'p>(&self, prepared: &'p Prepared, tries: &Tries, outline: &Outline) -> Try<'p>
     where
         'a: 'p,
     {
@@ -186,7 +187,10 @@ impl<'a> Exchange<'a> {
             caller_timeout: self.caller_timeout,
             prepared,
             prospects: tries.prospects(&prepared.upstream.name, is_repeatable),
-            sends_heartbeats,
+            sends_heartbeats: outline.has_budget,
+            is_billed_as_asked: (prepared.model.as_deref()).is_some_and(|it| {
+                prepared.upstream.own_name(Some(it)).is_some() && outline.may_price(it)
+            }),
         };
         // Comments end a silence, and are no output.
         let is_short = prepared.is_stream && silence <= SILENCE_BEFORE_OUTPUT_MAX;

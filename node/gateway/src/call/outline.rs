@@ -25,6 +25,8 @@ pub(crate) struct Outline {
     pub(super) upstreams: PolicyUpstreams,
     /// True if the policy has no prices at all.
     is_free: bool,
+    /// The names and patterns that have prices, at the target or at an upstream, without the `*` for all others.
+    priced_names: BTreeSet<String>,
     /// True if a limit counts money.
     pub(super) has_budget: bool,
     /// True if one of those never resets.
@@ -44,11 +46,12 @@ impl Outline {
         let plain = policy.limits.iter().map(|it| &it.dimension);
         let scoped = policy.scoped_limits.iter().map(|it| &it.dimension);
         let of_upstreams = policy.upstreams.iter().flat_map(|it| it.prices.values());
-        let entries = policy
-            .prices
-            .values()
-            .chain(of_upstreams)
-            .flat_map(|it| it.values.values());
+        let tables = policy.prices.values().chain(of_upstreams);
+        let aliases = (policy.upstreams.iter()).flat_map(|it| it.price_aliases.keys());
+        let priced_names = (tables.clone().flat_map(|it| it.values.keys()))
+            .chain(policy.price_aliases.keys())
+            .chain(aliases);
+        let entries = tables.flat_map(|it| it.values.values());
         let priced = entries.flat_map(|it| it.pico_usd.keys());
         let is_sum_priced = priced.clone().any(|it| it == DimensionName::TOKENS);
         let usual = (policy.provider.iter()).flat_map(|_| DimensionName::OF_PROVIDERS);
@@ -76,6 +79,7 @@ impl Outline {
             upstreams: PolicyUpstreams::of(policy),
             is_free: policy.prices.is_empty()
                 && policy.upstreams.iter().all(|it| it.prices.is_empty()),
+            priced_names: (priced_names.filter(|it| *it != "*").cloned()).into_tree(),
             members: members.into_tree(),
             compared: Mutex::default(),
         }
@@ -113,6 +117,16 @@ impl Outline {
         !self.is_free
     }
 
+    /// False if the policy is known to have no price for this name of a model, nor for the model that it is a snapshot of.
+    pub(super) fn may_price(&self, model: &str) -> bool {
+        let is_date = |rest: &str| !rest.contains(char::is_alphabetic);
+        let is_match = |name: &String| match name.strip_suffix('*') {
+            Some(start) => model.starts_with(start),
+            None => model.strip_prefix(name.as_str()).is_some_and(is_date),
+        };
+        !self.is_known() || self.priced_names.iter().any(is_match)
+    }
+
     fn is_known(&self) -> bool {
         self.dimensions.is_some()
     }
@@ -121,7 +135,7 @@ impl Outline {
         self.first_priority == other.first_priority
             && self.dimensions == other.dimensions
             && self.upstreams == other.upstreams
-            && self.is_free == other.is_free
+            && (self.is_free, &self.priced_names) == (other.is_free, &other.priced_names)
             && (self.has_budget, self.has_credit) == (other.has_budget, other.has_credit)
             && self.has_overdraft == other.has_overdraft
             && self.has_overdraft_in_sum == other.has_overdraft_in_sum

@@ -70,7 +70,7 @@ pub(crate) struct Flight {
     pub(super) dialect: Option<Dialect>,
     input_tokens_max: u64,
     fee: Option<String>,
-    is_renamed: bool,
+    is_billed_as_asked: bool,
     /// How long the upstream may be silent.
     silence: Duration,
     sent_at: Instant,
@@ -103,6 +103,7 @@ impl Flight {
         api: Api,
         prepared: &Prepared,
         silence: Duration,
+        is_billed_as_asked: bool,
     ) -> Flight {
         worker.shared.metrics.running.inc();
         Flight {
@@ -118,10 +119,7 @@ impl Flight {
             dialect: prepared.dialect(),
             input_tokens_max: prepared.input_tokens_max(),
             fee: prepared.fee.clone(),
-            is_renamed: prepared
-                .upstream
-                .own_name(prepared.model.as_deref())
-                .is_some(),
+            is_billed_as_asked,
             silence,
             sent_at: Instant::now(),
         }
@@ -145,7 +143,7 @@ impl Flight {
         let read = read
             .with_answers(self.answers)
             .with_extra(self.fee.as_deref())
-            .renamed(self.is_renamed);
+            .renamed(self.is_billed_as_asked);
         let coding = parts.headers.get_all(TRANSFER_ENCODING).iter().next_back();
         let is_chunked =
             coding.is_some_and(|it| it.as_bytes().to_ascii_lowercase().ends_with(b"chunked"));
