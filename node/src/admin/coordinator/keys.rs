@@ -29,7 +29,11 @@ impl Coordinator {
             .into_iter()
             .filter(|it| is_among(&key.targets, &it.target))
         {
-            update.tenant = tenant_of(&key.name, &key.tenant).to_owned();
+            update.tenant = if key.tenant.is_empty() {
+                key.name.clone()
+            } else {
+                key.tenant.clone()
+            };
             if let Err(error) = self
                 .change(caller, Method::UpdateTenant, &update)
                 .anywhere()
@@ -99,10 +103,10 @@ impl Coordinator {
         caller: &Caller,
         key: &wire::CreateKeyRequest,
     ) -> Result<Option<String>, WireError> {
-        let tenant = tenant_of(&key.name, &key.tenant);
+        let named = key.tenant.as_ref().unwrap_or(&key.name);
         let request = wire::ListKeysRequest {
             name: String::new(),
-            tenant: tenant.to_owned(),
+            tenant: caller.tenant_for(named.clone()),
         };
         let caller = self.admin.authorize(caller, Method::ListKeys)?;
         let access = self.admin.shards.access();
@@ -111,11 +115,6 @@ impl Coordinator {
         let mut of_tenant = listed.keys.into_iter().filter(|it| it.tenants.is_empty());
         Ok(of_tenant.find(|it| it.name != key.name).map(|it| it.name))
     }
-}
-
-/// A key that names no tenant is its own.
-fn tenant_of<'a>(name: &'a str, tenant: &'a str) -> &'a str {
-    if tenant.is_empty() { name } else { tenant }
 }
 
 fn is_among(patterns: &[String], name: &str) -> bool {
