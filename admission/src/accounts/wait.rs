@@ -395,7 +395,12 @@ impl Accounts {
             let balance = tracked.balance(now, self.terms((tracked, limit), caller), account);
             let gauge = balance.gauge;
             let left = gauge.raised_cap().saturating_sub(balance.used());
-            (tracked.room_for(&charge.units) > left)
+            let whole = Need {
+                cost: at(&charge.units, tracked.index),
+                ..Need::default()
+            };
+            let fits = limit.overdraft && balance.fits_beside_overdraft(whole);
+            (!fits && tracked.room_for(&charge.units) > left)
                 .then(|| gauge.end.unwrap_or(now.after(gauge.per)))
         });
         resets
