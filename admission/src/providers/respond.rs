@@ -75,7 +75,9 @@ impl Providers {
         if sent.charge.calls == 0 {
             let counted = counts.then_some((response, rules));
             account.settle(now, sent, counted);
-            if response.verdict != Verdict::Ok {
+            // A call that is larger than a limit shows nothing about the pace, and its delay would last a whole period.
+            let is_oversized = response.verdict == Verdict::TooLarge && rules.confines_pauses();
+            if response.verdict != Verdict::Ok && !is_oversized {
                 account.keep_pace(now, sent, counted);
             }
         }

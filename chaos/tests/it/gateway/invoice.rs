@@ -15,6 +15,8 @@ use turmoil::net::{TcpListener, TcpStream};
 
 /// Each model with its prices of input and output, in micro-USD for each token.
 pub(super) const PRICES: [(&str, u64, u64); 2] = [("usual", 1, 4), ("dear", 10, 1_000)];
+/// The provider's limit for each model, in tokens for every ten seconds.
+pub(super) const CAP: u64 = 20_000;
 /// The events of a stream.
 const STEPS: u32 = 4;
 
@@ -44,6 +46,11 @@ async fn exchange(mut stream: BufReader<TcpStream>, invoice: Invoice) -> io::Res
         .find(|it| request["model"] == it.0)
         .unwrap();
     let input = request["messages"][0]["content"].as_str().unwrap().len() as u64 / 4;
+    if input > CAP {
+        sleep(lasts).await;
+        let error = json!({"error": {"message": "Request too large for this model"}});
+        return whole(&mut stream, 429, &error).await;
+    }
     let output = wish["output"].as_u64().unwrap();
     let bill = |micro_usd| {
         *invoice

@@ -3,7 +3,7 @@
 //! Each seed is played twice with the same quiet tenants: beside a neighbour that only keeps the queue full, and beside one that
 //! draws its tricks. The bills are compared with the provider's invoice. `TENANT_SEEDS=100..600` tries other seeds.
 
-use super::invoice::{self, Invoice, PRICES};
+use super::invoice::{self, CAP, Invoice, PRICES};
 use super::{SECOND, host_gateway, post_as, simulation};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -19,8 +19,6 @@ use weir_chaos::sim::{Cluster, ClusterOptions};
 use weir_client::{Adjustment, Client, Options, QuotaQuery};
 use weir_gateway::Config;
 
-/// The provider's limit for each model, in tokens for every ten seconds.
-const CAP: u64 = 20_000;
 const TRAFFIC_FOR: Duration = Duration::from_secs(30);
 const QUIET: [&str; 3] = ["ann", "bob", "eve"];
 /// What each of them pays, in micro-USD.
@@ -43,6 +41,8 @@ enum Act {
     Huge,
     /// Such a prompt, which the provider refuses for nothing.
     Invalid,
+    /// A prompt above the limit, which the gateway cannot know for sure. The provider refuses it at once.
+    Oversized,
     /// A field whose name the provider repeats as an error about billing.
     Quoted,
     /// A stream that it leaves at some moment.
@@ -346,6 +346,7 @@ impl Act {
             Act::Usual => ("usual", usual, json!({"ms": ms, "output": 10})),
             Act::Huge => ("usual", huge, json!({"ms": ms, "output": 10})),
             Act::Invalid => ("usual", huge, json!({"ms": ms, "refuse": "top_k"})),
+            Act::Oversized => ("usual", CAP + huge, json!({"ms": 20})),
             Act::Quoted => (
                 "usual",
                 10,
@@ -399,7 +400,13 @@ fn config() -> Config {
 #[test]
 fn a_tenant_costs_only_itself_and_pays_what_the_provider_bills() {
     let seeds = crate::seeds("TENANT_SEEDS", 0..12).chain(HARD_SEEDS);
-    let cases = seeds.map(Case::draw);
+    let cases = seeds.map(Case::draw).flat_map(|case| {
+        // Apart from the draw, so that the hard seeds keep their acts.
+        let mut oversized = case.clone();
+        oversized.acts.push(Act::Oversized);
+        let is_played = case.seed % 4 == 0;
+        std::iter::once(case).chain(is_played.then_some(oversized))
+    });
     let found = Vec::from_iter(cases.filter_map(|case| {
         let verdict = case.judge();
         let wrong = Vec::from_iter(verdict.slowdown().into_iter().chain(verdict.breach));
