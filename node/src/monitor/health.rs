@@ -74,7 +74,8 @@ impl std::fmt::Display for Readiness {
                 let peers: Vec<&NodeId> = peers.iter().collect();
                 write!(
                     f,
-                    "refused by {}: this node lost its data directory, or is configured for another cluster",
+                    "refused by {}: one side lost its data directory, or is configured for another cluster; \
+                     check the volumes of both before you empty any",
                     named("node", &peers)
                 )
             }
