@@ -75,10 +75,16 @@ impl Providers {
         if sent.charge.calls == 0 {
             let counted = counts.then_some((response, rules));
             account.settle(now, sent, counted);
-            // A call that is larger than a limit shows nothing about the pace, and its delay would last a whole period.
-            let is_oversized = response.verdict == Verdict::TooLarge && rules.confines_pauses();
-            if response.verdict != Verdict::Ok && !is_oversized {
-                account.keep_pace(now, sent, counted);
+            if response.verdict != Verdict::Ok {
+                // A confined caller could delay all others by large calls that cost it nothing. So could any tenant, for a whole
+                // period, by a call that is larger than the limit.
+                let is_oversized = response.verdict == Verdict::TooLarge && rules.confines_pauses();
+                let most = if sent.is_confined || is_oversized {
+                    1
+                } else {
+                    u64::MAX
+                };
+                account.keep_pace(now, sent, counted, most);
             }
         }
         account.record_response(now, sent, response, setup, rules);
@@ -148,14 +154,18 @@ impl ProviderAccountState {
         self.key
     }
 
-    /// Delays the next start by the time that the refunded units of a failed call would have taken at the limit's pace.
+    /// Delays the next start by the time that the refunded units of a failed call, up to `most`, would have taken at the limit's pace.
     /// Otherwise the next call would start at once, and the more calls the provider refused, the more it would get.
-    fn keep_pace(&mut self, now: Time, sent: Sent<'_>, response: Option<(&Response, Rules)>) {
+    fn keep_pace(
+        &mut self,
+        now: Time,
+        sent: Sent<'_>,
+        response: Option<(&Response, Rules)>,
+        most: u64,
+    ) {
         for limit in self.debited(sent.debit) {
             let charged = at(&sent.charge.units, limit.index);
             let counted = response.map_or(0, |(it, rules)| limit.counted(it, charged, rules));
-            // A confined caller could delay all others by large calls that cost it nothing.
-            let most = if sent.is_confined { 1 } else { u64::MAX };
             limit
                 .meter
                 .delay(now, charged.saturating_sub(counted).min(most));
