@@ -69,7 +69,7 @@ def test_a_bill_is_settled_only_if_it_is_sure(rig: Rig, more: dict[str, object],
     assert rig.weir.ledger(tenant=tenant) == ((price, 0) if is_settled else (0, price))
 
 
-@pytest.mark.parametrize(("name", "times"), [("chat", 1), ("quick", 10)])
+@pytest.mark.parametrize(("name", "times"), [("chat", 1), ("quick", 10), ("chat-2", 10)])
 def test_a_renamed_model_without_a_price_is_billed_by_its_answer(rig: Rig, name: str, times: int) -> None:
     own, tenant = unique("own"), unique("t")
     rig.weir.apply(target(own, more='prices.model."*" = { input_tokens = "9999", output_tokens = "9999" }'))

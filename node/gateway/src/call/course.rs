@@ -189,7 +189,8 @@ impl<'a> Exchange<'a> {
             prospects: tries.prospects(&prepared.upstream.name, is_repeatable),
             sends_heartbeats: outline.has_budget,
             is_billed_as_asked: (prepared.model.as_deref()).is_some_and(|it| {
-                prepared.upstream.own_name(Some(it)).is_some() && outline.may_price(it)
+                prepared.upstream.own_name(Some(it)).is_some()
+                    && outline.may_price(&prepared.upstream, it)
             }),
         };
         // Comments end a silence, and are no output.

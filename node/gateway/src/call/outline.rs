@@ -8,11 +8,12 @@ use crate::config::{Api, PolicyUpstreams, Route};
 use crate::keys::Identity;
 use crate::limits::{POLICY_READ_AGAIN_AFTER, POLICY_READ_EVERY, POLICY_READ_WITHIN};
 use crate::shared::lock;
+use crate::upstream::Upstream;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, Weak};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use weir_admission::lean::IntoTree as _;
-use weir_admission::{DimensionName, LabelName};
+use weir_admission::{DimensionName, LabelName, LabelValue};
 use weir_client::{Call, Client, Error, wire};
 
 /// The parts of a policy that an ask depends on. The default stands for a policy that could not be read.
@@ -25,8 +26,8 @@ pub(crate) struct Outline {
     pub(super) upstreams: PolicyUpstreams,
     /// True if the policy has no prices at all.
     is_free: bool,
-    /// The names and patterns that have prices, at the target or at an upstream, without the `*` for all others.
-    priced_names: BTreeSet<String>,
+    /// The names and patterns that have prices, without the `*` for all others, by their upstream. `None` stands for the target.
+    priced_names: BTreeMap<Option<String>, Vec<LabelValue>>,
     /// True if a limit counts money.
     pub(super) has_budget: bool,
     /// True if one of those never resets.
@@ -46,12 +47,11 @@ impl Outline {
         let plain = policy.limits.iter().map(|it| &it.dimension);
         let scoped = policy.scoped_limits.iter().map(|it| &it.dimension);
         let of_upstreams = policy.upstreams.iter().flat_map(|it| it.prices.values());
-        let tables = policy.prices.values().chain(of_upstreams);
-        let aliases = (policy.upstreams.iter()).flat_map(|it| it.price_aliases.keys());
-        let priced_names = (tables.clone().flat_map(|it| it.values.keys()))
-            .chain(policy.price_aliases.keys())
-            .chain(aliases);
-        let entries = tables.flat_map(|it| it.values.values());
+        let entries = policy
+            .prices
+            .values()
+            .chain(of_upstreams)
+            .flat_map(|it| it.values.values());
         let priced = entries.flat_map(|it| it.pico_usd.keys());
         let is_sum_priced = priced.clone().any(|it| it == DimensionName::TOKENS);
         let usual = (policy.provider.iter()).flat_map(|_| DimensionName::OF_PROVIDERS);
@@ -79,7 +79,7 @@ impl Outline {
             upstreams: PolicyUpstreams::of(policy),
             is_free: policy.prices.is_empty()
                 && policy.upstreams.iter().all(|it| it.prices.is_empty()),
-            priced_names: (priced_names.filter(|it| *it != "*").cloned()).into_tree(),
+            priced_names: priced_names(policy),
             members: members.into_tree(),
             compared: Mutex::default(),
         }
@@ -117,14 +117,12 @@ impl Outline {
         !self.is_free
     }
 
-    /// False if the policy is known to have no price for this name of a model, nor for the model that it is a snapshot of.
-    pub(super) fn may_price(&self, model: &str) -> bool {
-        let is_date = |rest: &str| !rest.contains(char::is_alphabetic);
-        let is_match = |name: &String| match name.strip_suffix('*') {
-            Some(start) => model.starts_with(start),
-            None => model.strip_prefix(name.as_str()).is_some_and(is_date),
-        };
-        !self.is_known() || self.priced_names.iter().any(is_match)
+    /// False if the policy is known to have no price but that of `*` for this name of a model at this upstream.
+    pub(super) fn may_price(&self, upstream: &Upstream, model: &str) -> bool {
+        // A call that is not routed names its upstream's provider.
+        let is_its = |name: &String| *name == upstream.name || *name == upstream.provider;
+        let tables = (self.priced_names.iter()).filter(|it| it.0.as_ref().is_none_or(is_its));
+        !self.is_known() || tables.flat_map(|it| it.1).any(|it| it.matches(model))
     }
 
     fn is_known(&self) -> bool {
@@ -190,6 +188,22 @@ impl Outline {
     pub(crate) fn counts(&self, dimension: &str) -> bool {
         (self.dimensions.as_ref()).is_none_or(|it| it.contains(dimension))
     }
+}
+
+/// See [`Outline::priced_names`].
+fn priced_names(policy: &wire::Policy) -> BTreeMap<Option<String>, Vec<LabelValue>> {
+    let of_target = (None, &policy.prices, &policy.price_aliases);
+    let of_upstreams =
+        (policy.upstreams.iter()).map(|it| (Some(it.name.clone()), &it.prices, &it.price_aliases));
+    let tables = of_upstreams.chain([of_target]);
+    let names = tables.map(|(upstream, prices, aliases)| {
+        let names = prices.values().flat_map(|it| it.values.keys());
+        let names = names
+            .chain(aliases.keys())
+            .filter(|it| *it != LabelValue::OTHERS);
+        (upstream, names.flat_map(|it| LabelValue::new(it)).collect())
+    });
+    names.into_tree()
 }
 
 /// The outline of each route's target.
