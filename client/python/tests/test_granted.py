@@ -3,6 +3,8 @@
 import asyncio
 import gzip
 import json
+import math
+import time
 from collections.abc import Iterator
 from contextlib import suppress
 from decimal import Decimal
@@ -273,16 +275,18 @@ def test_a_deployment_that_is_gone_is_down_and_a_callers_mistake_counts_for_noth
 
 
 def test_a_cancelled_call_is_billed_like_one_that_has_timed_out(weir: Cluster, client: Client) -> None:
-    policy, bills = POLICY % "" + 'prices.model."*" = { input_tokens = "1", output_tokens = "10" }\n', []
+    policy = POLICY % "" + 'prices.model."*" = { input_tokens = "1", output_tokens = "10" }\n'
     for has_timed_out in (True, False):
         cost, most = {"tokens": 500, "input_tokens": 100, "output_tokens": 1}, {"output_tokens": 400}
         labels = {"provider": "openai", "model": "m"}
         call = Call(weir.target_with(policy), tenant="acme", cost=cost, cost_max=most, labels=labels)
+        began = time.monotonic()
         with client.admit(call) as grant:
             grant._give_up(has_timed_out=has_timed_out)
-        bills.append((grant.price(), charged(client, call)))
-    assert bills[0] == bills[1]
-    assert all(bills[0])
+        price, output = grant.price(), charged(client, call) - cost["tokens"]
+        # Either call pays for its input, and for 50 tokens a second of its own time.
+        assert 0 <= output <= math.ceil(50 * (time.monotonic() - began))
+        assert price == Decimal(100 + 10 * output) / 10**6
 
 
 async def test_a_cancelled_request_is_released_with_a_response_and_billed_for_its_time(
