@@ -72,7 +72,8 @@ def test_a_bill_is_settled_only_if_it_is_sure(rig: Rig, more: dict[str, object],
 @pytest.mark.parametrize(("name", "times"), [("chat", 1), ("quick", 10), ("chat-2", 10)])
 def test_a_renamed_model_without_a_price_is_billed_by_its_answer(rig: Rig, name: str, times: int) -> None:
     own, tenant = unique("own"), unique("t")
-    rig.weir.apply(target(own, more='prices.model."*" = { input_tokens = "9999", output_tokens = "9999" }'))
+    others = 'prices.model."*" = { input_tokens = "9999", output_tokens = "9999" }'
+    rig.weir.apply(target(own, more=others + '\npriority = [{ name = "interactive", weight = 1 }]'))
     config = routes(rig.mock.port, ({"prefix": "/own/v1", "target": own}, {"models": {name: "dear"}}))
     rig.gateway = rig.stack.enter_context(gateway(rig.directory / own, rig.weir, config).running())
     usage = {"prompt_tokens": 100, "completion_tokens": 1}
