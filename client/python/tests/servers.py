@@ -159,6 +159,14 @@ class Nodes:
             self.processes.pop(node, None)
             self._running[node].close()
 
+    def freeze(self, node: int) -> None:
+        """Returns once the node stands still. On a busy machine, its threads may go on for a while after the signal."""
+        self.processes[node].send_signal(signal.SIGSTOP)
+        os.waitpid(self.processes[node].pid, os.WUNTRACED)
+
+    def thaw(self, node: int) -> None:
+        self.processes[node].send_signal(signal.SIGCONT)
+
     def run_ctl(self, servers: Iterable[str], *arguments: str) -> subprocess.CompletedProcess[str]:
         """Runs `weir ctl` against these addresses, with JSON as its output."""
         command = [WEIR, "ctl", "--server", ",".join(servers), "--output", "json", *arguments]

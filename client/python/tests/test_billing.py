@@ -6,7 +6,6 @@ import copy
 import json
 import marshal
 import pickle
-import signal
 from collections.abc import Iterator
 from decimal import Decimal
 from pathlib import Path
@@ -87,10 +86,10 @@ async def test_each_response_costs_the_same_gated_prepaid_and_ungated(tmp_path: 
                 assert calls[target]["prepaid"] < 100 * BURST, f"{row['name']} is not prepaid"
         await asyncio.gather(gated.flush(), prepaid.flush())
 
-        weir.processes[1].send_signal(signal.SIGSTOP)
+        weir.freeze(1)
         ungated = Client(weir.seeds, ungated_after=0)
         await asyncio.gather(*(send(ungated, target, "ungated", row) for target, row in rows.items()))
-        weir.processes[1].send_signal(signal.SIGCONT)
+        weir.thaw(1)
         assert ungated.stats().ungated_open == len(rows)
         eventually(lambda: ungated.stats().reports_done == len(rows), "all calls are reported")
 
@@ -208,10 +207,10 @@ def test_a_client_that_knows_no_level_passes_the_usage_on(weir: Cluster, priced:
 def test_a_client_that_starts_in_an_outage_passes_the_usage_on(tmp_path: Path) -> None:
     with cluster(tmp_path) as weir:
         target, client = weir.target_with(f"{ROOMY}]\n{PRICES}"), sync.Client(weir.seeds, ungated_after=0)
-        weir.processes[1].send_signal(signal.SIGSTOP)
+        weir.freeze(1)
         with client.admit(target, **BOUNDS) as grant:
             grant.settle(**usage_of({"usage": CHAT, "service_tier": "batch"}))
-        weir.processes[1].send_signal(signal.SIGCONT)
+        weir.thaw(1)
         assert grant.ungated
         eventually(lambda: ledger(weir, target) == {"default": (10_100_000_000, 0)}, "the call is booked at its tier")
 

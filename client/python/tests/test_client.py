@@ -165,11 +165,21 @@ def test_threads_have_the_same_operations(weir: Cluster, call: Call) -> None:
 
 async def test_a_grant_that_waited_for_a_blocked_event_loop_is_not_used(weir: Cluster, call: Call) -> None:
     # The block is also longer than `ungated_after`, and must not pass for an outage.
-    client = Client(weir.seeds, ungated_after=1)
+    client, began = Client(weir.seeds, ungated_after=1), time.monotonic()
     (await granted(client, replace(call, id="connect"))).not_sent()
     await client.flush()
     late = client.stats().late_answers
-    asyncio.get_running_loop().call_soon(time.sleep, 2)
+    # The reply window grows with the time that the answers so far have taken.
+    longer_than_window = 2 + 2 * (time.monotonic() - began)
+
+    def block() -> None:
+        weir.thaw(1)
+        eventually(lambda: weir.used(call.target) == call.cost, "the grant is made")
+        time.sleep(longer_than_window)
+
+    # Otherwise the answer could come before the task first waits for it, and so before the block.
+    weir.freeze(1)
+    asyncio.get_running_loop().call_soon(block)
     async with client.admit(call) as grant:
         assert not grant.ungated
     assert client.stats().late_answers > late
