@@ -46,7 +46,7 @@ class Way:
         return self.clients[-1]
 
     async def post(self, *, stream: bool = False, content: Any = None, **options: Any) -> Any:
-        client = self.client(**options)
+        client = options.pop("client", None) or self.client(**options)
         request = client.build_request("POST", self.url, **content or {"json": CHAT})
         if self.asynchronous:
             return await client.send(request, stream=stream)
@@ -267,11 +267,14 @@ async def test_an_upload_is_left_to_its_sender_to_repeat(way: Way, provider: Pro
 @two_ways
 async def test_the_wait_counts_against_the_timeout(way: Way, provider: Provider) -> None:
     way.llm = Llm.with_turns(way.llm.weir, 2)
+    # On a busy machine it takes seconds to make a client, and to import what the first request needs.
+    await way.post(tenant="first")
+    client = way.client(timeout=3, max_wait=3)
     provider.script = [Reply(before=provider.silence)]
     way.llm.spend_turn()
     began = time.monotonic()
     with pytest.raises(way.library.ReadTimeout):
-        await way.post(timeout=3, max_wait=3)
+        await way.post(client=client)
     assert 2.9 < time.monotonic() - began < 4.5
 
 
