@@ -2,26 +2,43 @@
 
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 import pytest
 from llm import CHAT
 from scripted_provider import ANSWER, Provider
-from servers import Cluster
+from servers import Cluster, eventually
 from test_http import Way, two_ways, way
 
+from weir_client import Deferral
+from weir_client._base import BaseGrant
+from weir_client._slot import Ask, Slot
 from weir_client.http import _exchange
 
 __all__ = ["way"]
 
 ONE = {"requests": 1}
 BATCH = {"batch": 1}
-STALL_S = 1.0
-"""Far longer than the reply window of a client whose answers are quick."""
+GRANTS: list[BaseGrant] = []
+"""Those on which a request was begun."""
+
+
+@pytest.fixture(autouse=True)
+def noting_grants(monkeypatch: pytest.MonkeyPatch) -> None:
+    send_on = _exchange.Exchange._send_on
+
+    def noting(exchange: Any, grant: BaseGrant, send: Any) -> Any:
+        GRANTS.append(grant)
+        return send_on(exchange, grant, send)
+
+    GRANTS.clear()
+    monkeypatch.setattr(_exchange.Exchange, "_send_on", noting)
 
 
 def stall() -> None:
-    time.sleep(STALL_S)
+    """No fixed time would do, since the reply window grows with the time of the answers."""
+    eventually(lambda: not GRANTS[-1].is_current(), "the reply window ends")
 
 
 def stalling(way: Way, events: list[str], act: Callable[[], object] = stall) -> dict[str, Any]:
@@ -102,3 +119,31 @@ async def test_a_late_request_leaves_a_shared_connection_before_it_waits(way: Wa
 
     response = await way.post(target=target, cost=ONE, transport=way.library.MockTransport(over_http2))
     assert (response.status_code, stopped[0], stopped[-1], counts(weir, target)[0]) == (200, True, False, 1)
+
+
+class Staying(Slot):
+    """Asks first without a deadline, as the engines do, and never leaves."""
+
+    async def _admit_or_leave(self, way: Any, client: Any, ask: Ask) -> Any:
+        answer = await client._try_admit(way, BaseGrant, ask.call(), None, 0 if GRANTS else 10)
+        return None if isinstance(answer, Deferral) else answer
+
+    def _leave_if_long(self, ask: Ask, pause: float) -> None:
+        pass
+
+
+@two_ways
+async def test_a_task_whose_grant_is_late_waits_no_longer_than_its_request_may(way: Way, weir: Cluster) -> None:
+    target = weir.target({"requests": 10}, priorities=BATCH)
+
+    def over_http2(request: Any) -> Any:
+        if len(GRANTS) == 1:
+            stall()
+            grant = weir.ctl("admit", target, "--cost", "requests=1")["grant"]
+            weir.ctl("release", target, grant, "--outcome", "throttled", "--retry-after", "40s")
+        return request.extensions["trace"]("http2.send_request_headers.started", {"request": request})
+
+    with Staying().running(), suppress(way.library.PoolTimeout):
+        response = await way.post(target=target, cost=ONE, max_wait=1, transport=way.library.MockTransport(over_http2))
+        assert response.headers["x-weir-reason"] == "deadline"
+    assert len(GRANTS) == 1

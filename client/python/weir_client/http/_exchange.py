@@ -10,6 +10,7 @@ from typing import Any
 
 from .. import _native
 from .._base import BaseClient, BaseGrant
+from .._limits import SECONDS_MAX
 from .._names import integer_of
 from .._outcome import Outcome, is_cancellation, is_shortage
 from .._slot import Ask, current_slot
@@ -149,8 +150,10 @@ class Exchange:
         late, self._late = self._late, None
         if isinstance(late, WeirError):
             raise late
-        if late is not None and await self._renew(late, holds_connection=False):
-            return late
+        if late is not None:
+            if await self._renew(late, SECONDS_MAX):
+                return late
+            self._not_served()
         if self._slot is None:
             return await self._gate.client._grant(self._way, BaseGrant, self._ask.call(self._wait_left()))
         grant, is_timed = await self._slot.admit(self._way, self._gate.client, self._ask, self._wait_left())
@@ -239,7 +242,7 @@ class Exchange:
                 while not grant.is_current():
                     # In HTTP/2 only the write takes the stream's number, so nothing may come between, and the
                     # connection stays open. HTTP/1 would close it, and a handshake could make the next grant late too.
-                    if event.startswith("http2") or not await self._renew(grant, holds_connection=True):
+                    if event.startswith("http2") or not await self._renew(grant, HOLD_MAX_S):
                         raise Late
             except WeirError as error:
                 raise Late from error
@@ -253,17 +256,21 @@ class Exchange:
             if own is not None:
                 extensions["trace"] = own
 
-    async def _renew(self, grant: BaseGrant, *, holds_connection: bool) -> bool:
-        """Replaces a grant that was late at the write. False if that takes too long for a connection."""
+    async def _renew(self, grant: BaseGrant, within: float) -> bool:
+        """Replaces a grant that was late at the write. False if that takes too long."""
         renewal: _native.Operation[_native.Guard | None]
-        if self._slot is not None or self._wait_left() != READ_MIN_S or self._has_asked_anew:
-            renewal = grant._guard.renew_within(round(HOLD_MAX_S * 1000)) if holds_connection else grant._guard.renew()
+        # The time to connect is no wait.
+        left, spare = self._wait_left(), max(min(self._began + self._wait_max - self._sent_at, HOLD_MAX_S), READ_MIN_S)
+        if self._slot is not None and left is not None:
+            # The first call of an engine's task has asked without the request's deadline.
+            within = min(within, max(left, spare))
+        if self._slot is not None or left != READ_MIN_S or self._has_asked_anew:
+            renewal = grant._guard.renew_within(round(within * 1000))
         else:
-            # The deadline has passed while the request was connecting, which is no wait. Only a new call can still ask.
+            # The deadline has passed while the request was connecting. Only a new call can still ask.
             self._has_asked_anew = True
             grant._guard.release(Outcome("not_sent"), None)
-            left = min(self._began + self._wait_max - self._sent_at, HOLD_MAX_S)
-            renewal = self._gate.client._rust.admit(self._ask.call(max(left, READ_MIN_S)), None)
+            renewal = self._gate.client._rust.admit(self._ask.call(spare), None)
         if (guard := await self._way.result(renewal)) is not None:
             grant._guard = guard
             self.sending()
