@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING, Any
 
 from .._outcome import refusal_of
 from ..errors import WrongType
-from ._build import client_of, gate_of, granted_client_of, transport_of
+from ._build import client_of, gate_of, transport_of
 from ._context import Block, Cost, Fields, Said
 from ._exchange import GRANT
+from ._granted import Granted
 from ._library import Library, library_of
 
 if TYPE_CHECKING:
@@ -145,12 +146,12 @@ def granted_client(*, library: Library | None = None, **options: Any) -> Any:
         Invalid: An argument is wrong, or the SDKs need different libraries and none is chosen.
         ModuleNotFoundError: The library is not installed.
     """
-    return granted_client_of(library_of(library, options.values()), options, asynchronous=False)
+    return client_of(Granted(library_of(library, options.values())), options, asynchronous=False)
 
 
 def async_granted_client(*, library: Library | None = None, **options: Any) -> Any:
     """As `granted_client`, but an `AsyncClient`, for asyncio."""
-    return granted_client_of(library_of(library, options.values()), options, asynchronous=True)
+    return client_of(Granted(library_of(library, options.values())), options, asynchronous=True)
 
 
 def grant_of(response: Any) -> str | None:

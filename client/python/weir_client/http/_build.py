@@ -34,12 +34,6 @@ def gate_of(library: Any, weir: BaseClient, target: str, provider: str | None, f
     return Gate(weir, target, provider, Said.of(fields), library)
 
 
-def granted_client_of(library: Any, options: dict[str, Any], *, asynchronous: bool) -> Any:
-    """It follows no redirect by default, since that would be a second request."""
-    options = {"follow_redirects": False, **options}
-    return client_of(Granted(library), options, asynchronous=asynchronous)
-
-
 def transport_of(gate: Gate | Granted, inner: Any, *, asynchronous: bool) -> Any:
     """Gates `inner`, or else a new transport of the library."""
     library = gate.library
@@ -55,7 +49,8 @@ def transport_of(gate: Gate | Granted, inner: Any, *, asynchronous: bool) -> Any
 def client_of(gate: Gate | Granted, options: dict[str, Any], *, asynchronous: bool) -> Any:
     """The timeout stays the library's default, for which SDKs put their own."""
     library = gate.library
-    options = {"limits": _limits(library), "follow_redirects": True, **options}
+    # On a grant that was given, a redirect would be a second request.
+    options = {"limits": _limits(library), "follow_redirects": isinstance(gate, Gate), **options}
     if mounts := options.get("mounts"):
         options["mounts"] = {
             pattern: inner and transport_of(gate, inner, asynchronous=asynchronous) for pattern, inner in mounts.items()
