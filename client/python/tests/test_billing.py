@@ -15,6 +15,7 @@ from typing import Any
 import httpx
 import pytest
 from servers import PACKAGE, Cluster, cluster, eventually
+from test_usage import as_objects
 
 from weir_client import Client, Outcome, Receipt, http, outcome_of, priced_usage_of, sync, usage_of
 from weir_client._limits import SWEEP_KEYS_MIN
@@ -145,6 +146,43 @@ def settled(dollars: str) -> Receipt:
 def test_the_helpers_pass_the_whole_usage_on(grant: sync.Grant, helper: Any, answer: object, dollars: str) -> None:
     grant.settle(**helper(answer))
     assert grant.receipt() == settled(dollars)
+
+
+@pytest.mark.parametrize(
+    ("beside", "is_estimated"),
+    [
+        ({"container": {"id": "c"}}, True),
+        ({"delta": {"container": {"id": "c"}}}, True),
+        ({"trace": {"guardrail": {"inputAssessment": {}}}}, True),
+        ({"video_usage": {"seconds": 3}}, True),
+        ({"performanceConfig": {"latency": "optimized"}}, True),
+        ({"output": [{"type": "shell_call", "environment": {"type": "container_auto"}}]}, True),
+        ({"output": [{"type": "web_search_call", "action": {"type": "search"}}]}, True),
+        ({"tool_usage": {"image_gen": {"output_tokens": 7}}}, True),
+        ({"candidates": [{"groundingMetadata": {"webSearchQueries": ["a"]}}]}, True),
+        ({"candidates": [{"groundingMetadata": {"groundingChunks": [{"maps": {"uri": "u"}}]}}]}, True),
+        ({"container": None, "output": [{"type": "function_call"}], "candidates": [{"index": 0}]}, False),
+    ],
+)
+def test_the_helpers_show_what_a_body_shows_beside_its_usage(
+    weir: Cluster, priced: str, beside: dict[str, Any], is_estimated: bool
+) -> None:
+    client, answer = sync.Client(weir.seeds, answer_within=10), {"usage": CHAT, **beside}
+    with client.admit(priced, **BOUNDS) as reported:
+        reported.report(200, {}, answer)
+    assert (reported.receipt().estimated is not None) == is_estimated
+    for form in (answer, as_objects(answer), [answer] + [{"usage": CHAT}] * 3):
+        with client.admit(priced, **BOUNDS) as grant:
+            grant.settle(**priced_usage_of(form))
+        assert grant.receipt() == reported.receipt()
+
+
+def test_the_rest_of_a_result_does_not_change_its_bill(grant: sync.Grant) -> None:
+    copies = {"token_usage": CHAT, "usage": {"input_tokens": 9}}
+    result: dict[str, Any] = {"type": "error", "error": {"type": "own"}, "usage": CHAT, "response_metadata": copies}
+    result["itself"] = result
+    grant.settle(**usage_of(result))
+    assert (grant.receipt(), grant.verdict().kind) == (settled("0.0201"), "ok")
 
 
 def test_a_programs_own_number_wins_and_a_misspelt_name_is_told(grant: sync.Grant) -> None:

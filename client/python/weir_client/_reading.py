@@ -6,7 +6,6 @@ identity. Equal numbers would not do: two answers can have the same ones and dif
 A subclass of `str` could carry the reading, but serializers such as orjson and `yaml.safe_dump` would refuse it.
 """
 
-import json
 import numbers
 import re
 import sys
@@ -20,23 +19,23 @@ from ._common import USAGE_DEPTH_MAX
 from ._limits import SWEEP_KEYS_MIN, USAGE_ITEMS_MAX
 from ._use import warn
 
+# What holds the counts in an answer: as most providers name it, in Gemini's JSON, and in its SDK and LangChain,
+# and as Mistral's OCR, Cohere and Bedrock's InvokeModel do.
+USAGE = ("usage", "usageMetadata", "usage_metadata", "usage_info", "meta", "amazon-bedrock-invocationMetrics")
+
 
 @dataclass(frozen=True, slots=True)
 class Reading:
     """What an answer says of its bill."""
 
-    usages: tuple[object, ...]
-    """Its usage objects in the form of JSON, of which later ones replace the numbers of earlier ones."""
-    model: str | None
-    service_tier: str | None
+    body: bytes
+    """Documents of JSON for the scanner of the transports. Later ones replace the numbers of earlier ones."""
     is_whole: bool
     """False for a stream that has broken off."""
 
     def response(self) -> _native.Response:
         response = _native.Response(200, [], 0.0)
-        for usage in self.usages:
-            answer = {"usage": usage, "model": self.model, "service_tier": self.service_tier}
-            response.feed(json.dumps(answer).encode())
+        response.feed(self.body)
         return response
 
 
@@ -124,11 +123,35 @@ def _plain(value: Any, depth: int) -> object:
         return None
     if isinstance(value, list | tuple):
         return [_plain(it, depth - 1) for it in value[:USAGE_ITEMS_MAX]]
+    return {name: _plain(it, depth - 1) for name, it in _fields_of(value).items()}
+
+
+def _fields_of(value: Any) -> dict[str, Any]:
     if not isinstance(value, Mapping):
         # Pydantic keeps the fields that an SDK does not know apart.
         value = {**getattr(value, "__dict__", {}), **(getattr(value, "__pydantic_extra__", None) or {})}
-    fields = ((name, it) for name, it in value.items() if isinstance(name, str) and not name.startswith("_"))
-    return {name: _plain(it, depth - 1) for name, it in fields if it is not None}
+    return {name: it for name, it in value.items() if isinstance(name, str) and name[:1] != "_" and it is not None}
+
+
+def beside_usage(answer: object) -> dict[str, object]:
+    """What an answer shows beside its usage, without its text. The scanner knows which of that may have a fee."""
+    fields = _fields_of(answer)
+    items, choices = (it if isinstance(it := fields.get(name), list) else [] for name in ("output", "candidates"))
+    grounds = (it for choice in choices for name, it in _fields_of(choice).items() if name.startswith("grounding"))
+    return _outline(answer, 1) | {
+        "type": None,
+        "output": [_outline(it, 1) for it in items],
+        "candidates": [{"groundingMetadata": _in_camel_case(_plain(it, USAGE_DEPTH_MAX))} for it in grounds],
+        "tool_usage": _plain(fields.get("tool_usage"), USAGE_DEPTH_MAX),
+    }
+
+
+def _outline(value: object, depth: int) -> dict[str, object]:
+    """Leaves out a program's own `error`, and the copies of the usage that LangChain keeps."""
+    fields = _fields_of(value) if depth >= 0 else {}
+    objects = (name for name, it in fields.items() if isinstance(it, Mapping) or hasattr(it, "__dict__"))
+    inner = {it: _outline(fields[it], depth - 1) for it in objects if it not in (*USAGE, "token_usage", "error")}
+    return inner | {name: it for name in ("type", "latency") if isinstance(it := fields.get(name), str)}
 
 
 def _in_camel_case(value: object) -> object:

@@ -3,16 +3,14 @@
 A grant passes the usage object itself on (see `_reading`). The numbers here are for the program and for older clusters.
 """
 
+import json
 import numbers
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import reduce
 
-from ._reading import Reading, as_sent, carrying
+from ._reading import USAGE, Reading, as_sent, beside_usage, carrying
 
-# What holds the counts in an answer: as most providers name it, in Gemini's JSON, and in its SDK and LangChain,
-# and as Mistral's OCR, Cohere and Bedrock's InvokeModel do.
-_USAGE = ("usage", "usageMetadata", "usage_metadata", "usage_info", "meta", "amazon-bedrock-invocationMetrics")
 # What holds the answer in an event of a stream: a server-sent event, OpenAI's Responses, Anthropic, Bedrock.
 _ENVELOPES = ("data", "response", "message", "metadata")
 # Each count, and what providers call it.
@@ -159,8 +157,7 @@ def _read(result: object) -> tuple[dict[str, int], Reading | None]:
             found.pop("output", None)
             has_begun = True
         if found:
-            # The first event has the input, and the last ones have the rest.
-            answers[1:] = [*answers[1:][-1:], answer]
+            answers.append(answer)
         if found and isinstance(id := member(answer, "id"), str) and id:
             ids.add(id)
         counts |= found
@@ -175,7 +172,9 @@ def _read(result: object) -> tuple[dict[str, int], Reading | None]:
 
 def _reading_of(answers: list[object], *, is_whole: bool) -> Reading | None:
     """`None` if the counts are all zero, or if a copy of the usage lacks some: the cluster would not see those."""
-    usages = [usage for answer in answers for name in _USAGE if _counts({name: (usage := member(answer, name))})]
+    # The first event has the input, and the last ones have the rest. Any may tell of a search.
+    beside, answers = [beside_usage(it) for it in answers], answers[:1] + answers[1:][-2:]
+    usages = [usage for answer in answers for name in USAGE if _counts({name: (usage := member(answer, name))})]
     sent = tuple(map(as_sent, usages))
     counts = [_counts({"usage": it}) for it in sent]
     if counts != [_counts({"usage": it}) for it in usages]:
@@ -189,12 +188,14 @@ def _reading_of(answers: list[object], *, is_whole: bool) -> Reading | None:
         return next((it for it in found if isinstance(it, str)), None)
 
     model = last("model", "modelVersion", "model_version", "response_metadata.model_name")
-    return Reading(sent, model, last("service_tier", "serviceTier.type", "response_metadata.service_tier"), is_whole)
+    tier = last("service_tier", "serviceTier.type", "response_metadata.service_tier")
+    documents = [*beside, *({"usage": it, "model": model, "service_tier": tier} for it in sent)]
+    return Reading("".join(map(json.dumps, documents)).encode(), is_whole)
 
 
 def _counts(answer: object) -> dict[str, int]:
     # Only Cohere's `meta` is usage. Any other result may have one, with numbers of its own.
-    names_of_usage = (it for it in _USAGE if it != "meta" or member(member(answer, it), "billed_units") is not None)
+    names_of_usage = (it for it in USAGE if it != "meta" or member(member(answer, it), "billed_units") is not None)
     usages = [usage for name in names_of_usage if (usage := member(answer, name)) is not None]
     counts: dict[str, int] = {}
     for usage in usages:

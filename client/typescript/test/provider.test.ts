@@ -115,6 +115,31 @@ test("an SDK's answer gives the use that it has outside its usage", () => {
   );
 });
 
+test("an SDK's answer shows the same extras as its body", () => {
+  const shown = {
+    container: [
+      { container: { id: "c" } },
+      { output: [{ type: "shell_call", environment: { type: "container_auto" } }] },
+    ],
+    guardrail: [{ trace: { guardrail: { inputAssessment: {} } } }],
+    video_usage: [{ video_usage: { seconds: 3 } }, { delta: { video_usage: {} } }],
+    optimized_latency: [{ performanceConfig: { latency: "optimized" } }],
+  };
+  for (const [name, answers] of Object.entries(shown)) {
+    for (const answer of answers.map((it) => ({ ...it, usage: { n: 1 } }))) {
+      const { usage = "" } = scan(200, JSON.stringify(answer), 99);
+      assert.match(usage, new RegExp(`"extras":.*"${name}"`));
+      assert.deepEqual(parsed(responseOfAnswer(answer)?.usage ?? ""), parsed(usage));
+    }
+  }
+});
+
+test("the rest of a task's result does not change its usage", () => {
+  const result = { type: "error", usage: { n: 1 }, container: null, disk: { usage: { of: {} }, type: 1n }, self: {} };
+  result.self = result;
+  assert.equal(responseOfAnswer(result)?.usage, '{"n":1}');
+});
+
 test("a usage that is cut is partial", () => {
   const long = { iterations: Array.from({ length: 1000 }, () => ({ input_tokens: 1 })), output_tokens: 2 };
   assert.equal(scan(200, JSON.stringify({ usage: long }), 100).partial, true);

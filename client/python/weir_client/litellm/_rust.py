@@ -18,7 +18,7 @@ from typing import Any
 
 import httpx
 
-from .._reading import as_sent
+from .._reading import as_sent, beside_usage
 from .._tokens import member
 from .._wait import TASKS
 from ._caller import current_or_own, name_from, note_route, routed
@@ -192,7 +192,7 @@ class _NativeCall:
         result = self.result
         usage = result.get("usage") if isinstance(result, Mapping) else getattr(result, "usage_info", None)
         names = {name: it for name in ("model", "service_tier") if isinstance(it := member(result, name), str)}
-        return httpx.Response(200, content=json.dumps({"usage": as_sent(usage), **names}))
+        return httpx.Response(200, content=json.dumps({**beside_usage(result), "usage": as_sent(usage), **names}))
 
 
 def _response_behind(error: BaseException) -> httpx.Response | None:

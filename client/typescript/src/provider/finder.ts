@@ -22,7 +22,7 @@ const STOP_REASONS = ["finish_reason", "finishReason", "stop_reason", "stopReaso
 
 /** Only the last event of Bedrock's `invoke-with-response-stream` has this field. */
 const INVOCATION_METRICS = "amazon-bedrock-invocationMetrics";
-const USAGE_FIELDS = ["usage", "usageMetadata", "usage_info", "meta", INVOCATION_METRICS];
+export const USAGE_FIELDS = ["usage", "usageMetadata", "usage_info", "meta", INVOCATION_METRICS];
 
 /**
  * The containers that matter apart from output, by their parent's role and their own name. The items of an array have no

@@ -2,6 +2,7 @@
 
 import * as limits from "../limits.js";
 import { byteLength, isObject, listOf, numberOf, objectOf, parsed, utf8, type Json } from "../util/index.js";
+import { USAGE_FIELDS } from "./finder.js";
 import { countsTokens, isAboutLimits, tierIn, withoutKeys } from "./redact.js";
 import { Scanner, type Found } from "./scanner.js";
 import { shrink, usageText } from "./usage.js";
@@ -107,20 +108,30 @@ export function errorInStream(error: unknown): string | undefined {
 const only = (value: unknown, ...names: string[]): Json =>
   Object.fromEntries(names.map((name) => [name, objectOf(value)[name]]));
 
+/** The objects in a value, this many levels down, without their text. The scanner knows which may have a fee. */
+function outline(value: unknown, depth: number): Json {
+  const fields = Object.entries(depth < 0 || ArrayBuffer.isView(value) ? {} : objectOf(value));
+  const objects = fields.filter(([name, it]) => isObject(it) && !USAGE_FIELDS.includes(name));
+  const words = fields.filter(([name, it]) => /^(type|latency)$/.test(name) && typeof it === "string");
+  return Object.fromEntries<unknown>([...words, ...objects.map(([at, it]) => [at, outline(it, depth - 1)] as const)]);
+}
+
 /** The response behind an SDK's answer, or behind the list of a stream's events, if it tells the usage. */
 export function responseOfAnswer(answer: unknown): ProviderResponse | undefined {
   const parts = (Array.isArray(answer) ? answer : [answer]).flatMap((it: unknown) =>
     [objectOf(it).message, objectOf(it).response, it].filter(isObject),
   );
-  // Only these fields, since a task's result may be large, and its `error` or `status` need not be the provider's.
+  // Only these fields, since a task's result may be large, and its `type` or `status` need not be the provider's.
   const told = parts.map((it) => ({
-    ...only(it, "usage", "usageMetadata", "usage_info", "tool_usage", "model", "modelVersion", "service_tier"),
+    ...outline(it, 1),
+    type: undefined,
+    ...only(it, ...USAGE_FIELDS, "tool_usage", "model", "modelVersion", "service_tier"),
     meta: only(it.meta, "billed_units"),
     choices: listOf(it.choices).map((choice) => only(choice, "index", "usage")),
     candidates: listOf(it.candidates).map((candidate) => ({
       groundingMetadata: only(objectOf(candidate).groundingMetadata, "webSearchQueries", "groundingChunks"),
     })),
-    output: listOf(it.output).map((item) => ({ ...only(item, "type"), action: only(objectOf(item).action, "type") })),
+    output: listOf(it.output).map((item) => outline(item, 1)),
   }));
   const { usage, partial, model, service_tier } = scanned(200, told);
   return usage === undefined ? undefined : { status: 200, partial, usage, model, service_tier };
