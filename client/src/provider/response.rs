@@ -42,8 +42,7 @@ pub struct Response {
     pub(crate) is_background: bool,
     /// True if the request's path says so.
     starts_job: bool,
-    /// True if the request has named another model than the call's label, so that the answer's model says nothing.
-    is_renamed: bool,
+    request: Option<v1::SentRequest>,
     /// True if the caller says that its call has failed, whatever the provider did.
     pub(crate) has_failed: bool,
     /// True if the caller has given the call up.
@@ -88,7 +87,7 @@ impl Response {
             region: None,
             is_background: false,
             starts_job: false,
-            is_renamed: false,
+            request: None,
             has_failed: false,
             is_left: false,
         }
@@ -179,11 +178,11 @@ impl Response {
         self
     }
 
-    /// Says whether the request had the upstream's own name for the call's model. No part of the stable interface.
+    /// Adds what a gateway knows from the request. No part of the stable interface.
     #[doc(hidden)]
     #[must_use]
-    pub fn renamed(self, is_renamed: bool) -> Response {
-        Response { is_renamed, ..self }
+    pub fn with_request(self, request: Option<v1::SentRequest>) -> Response {
+        Response { request, ..self }
     }
 
     /// Says that the caller has given the call up. If no answer has come yet, that counts against no upstream. No part of the
@@ -236,12 +235,12 @@ impl Response {
         self.body.as_ref().is_some_and(|it| test(&it.finder))
     }
 
-    /// True for a success whose body has, before any output, an error after which a routed call fails over. No part of the
-    /// stable interface.
+    /// True if a routed call fails over after this response. Like a node, it reads only what is left of an error without the
+    /// words that it repeats of the request. No part of the stable interface.
     #[doc(hidden)]
-    pub fn begins_with_refusal(&self) -> bool {
-        let body = self.body.as_ref().filter(|_| self.has_error());
-        body.filter(|_| self.status < 300).is_some_and(|it| {
+    pub fn is_refusal(&self) -> bool {
+        let is_error = self.status >= 400 || self.has_error();
+        self.body.as_ref().filter(|_| is_error).is_some_and(|it| {
             let mut found = it.clone().finish(self.has_ended);
             found.status = self.status.into();
             weir_proto::failover::follows(&found)
@@ -292,9 +291,6 @@ impl From<Response> for v1::ProviderResponse {
         }
         let found = response.body.map(|it| it.finish(response.has_ended));
         let mut found = found.unwrap_or_default();
-        if response.is_renamed {
-            found.model.clear();
-        }
         if response.is_left && response.status == 0 {
             CALLER_LEFT.clone_into(&mut found.error);
         }
@@ -310,6 +306,7 @@ impl From<Response> for v1::ProviderResponse {
             partial: found.partial || response.status == 0,
             service_tier: with_region(tier, response.region),
             background: is_served && goes_on,
+            request: response.request,
             ..found
         }
     }

@@ -324,3 +324,9 @@ pub const FINAL_USAGE_BYTES_MAX: usize = 1024;
 
 /// The bytes at the start of Gemini's stream in which a blocked prompt is looked for. Its only event has under half as many.
 pub const BLOCKED_PROMPT_BYTES: usize = 4096;
+
+/// The bytes that a second of compressed sound is taken to have. Recorders write 64 to 128 kbit/s.
+pub(crate) const SOUND_BYTES_PER_SECOND: u64 = 12_000;
+
+/// The least and the most bytes a second that a WAVE file is believed: those of a telephone, and of 48 kHz in stereo.
+pub(crate) const WAVE_BYTES_PER_SECOND: (u64, u64) = (8_000, 192_000);

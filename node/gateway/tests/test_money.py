@@ -1,6 +1,7 @@
 """A key costs only its own tenant, and its tenant pays."""
 
 import signal
+import struct
 
 import pytest
 
@@ -69,8 +70,8 @@ def test_a_bill_is_settled_only_if_it_is_sure(rig: Rig, more: dict[str, object],
     assert rig.weir.ledger(tenant=tenant) == ((price, 0) if is_settled else (0, price))
 
 
-@pytest.mark.parametrize(("name", "times"), [("chat", 1), ("quick", 10), ("chat-2", 10)])
-def test_a_renamed_model_without_a_price_is_billed_by_its_answer(rig: Rig, name: str, times: int) -> None:
+@pytest.mark.parametrize(("name", "times"), [("chat", (0, 1)), ("quick", (10, 0)), ("chat-2", (10, 0))])
+def test_a_renamed_model_is_settled_only_at_its_answers_price(rig: Rig, name: str, times: tuple[int, int]) -> None:
     own, tenant = unique("own"), unique("t")
     others = 'prices.model."*" = { input_tokens = "9999", output_tokens = "9999" }'
     rig.weir.apply(target(own, more=others + '\npriority = [{ name = "interactive", weight = 1 }]'))
@@ -82,7 +83,41 @@ def test_a_renamed_model_without_a_price_is_billed_by_its_answer(rig: Rig, name:
     )
     rig.served(ask(model=name).at(OWN).plus({"x-weir-tenant": tenant}))
     eventually(lambda: any(rig.weir.ledger(own, tenant=tenant)), "a booking", PATIENCE_S, every=0.01)
-    assert rig.weir.ledger(own, tenant=tenant) == ((100 * INPUT_PRICE + OUTPUT_PRICE) * times, 0)
+    assert rig.weir.ledger(own, tenant=tenant) == tuple((100 * INPUT_PRICE + OUTPUT_PRICE) * it for it in times)
+
+
+def sound(head: bytes, size: int) -> Request:
+    part = b'--b\r\nContent-Disposition: form-data; name="%s"\r\n\r\n%s\r\n'
+    body = part % (b"model", b"media") + part % (b"file", head.ljust(size, b"x")) + b"--b--\r\n"
+    return Request("/own/v1/audio/transcriptions", body, {"content-type": "multipart/form-data; boundary=b"})
+
+
+SPEECH = Request("/own/v1/audio/speech", dumps({"model": "media", "input": "語" * 900, "instructions": "Slowly"}))
+IMAGES = Request("/own/v1/images/generations", dumps({"model": "media", "prompt": "A cat", "n": 3}))
+WAVE = b"RIFF....WAVEfmt " + struct.pack("<IHHII", 16, 1, 1, 16_000, 32_000)
+
+
+@pytest.mark.parametrize(
+    ("call", "prices", "usd"),
+    [
+        (SPEECH, 'extra = { characters = "15" }', 0.0135),
+        (SPEECH, 'output_tokens = "12"', 0.015),
+        (IMAGES, 'extra = { images = "40000" }', 0.12),
+        (sound(WAVE, 100 * 32_000), 'extra = { seconds = "100" }', 0.01),
+        (sound(b"ID3", 100 * 12_000), 'extra = { seconds = "100" }', 0.01),
+    ],
+    ids=["characters", "audio tokens", "images", "wave", "compressed"],
+)
+def test_media_without_a_usage_are_estimated_from_the_request(rig: Rig, call: Request, prices: str, usd: float) -> None:
+    priority = 'priority = [{ name = "interactive", weight = 1 }]'
+    own, tenant = unique("own"), unique("t")
+    rig.weir.apply(target(own, more=f"prices.model.media = {{ {prices} }}\n{priority}"))
+    config = routes(rig.mock.port, ({"prefix": "/own/v1", "target": own}, {}))
+    rig.gateway = rig.stack.enter_context(gateway(rig.directory / own, rig.weir, config).running())
+    rig.mock.script(Reply([b"{}"], 200, JSON))
+    rig.served(call.plus({"x-weir-tenant": tenant}))
+    eventually(lambda: any(rig.weir.ledger(own, tenant=tenant)), "a booking", PATIENCE_S, every=0.01)
+    assert rig.weir.ledger(own, tenant=tenant) == (0, pytest.approx(usd * 1e12, rel=0.02))
 
 
 @pytest.mark.parametrize(("limits", "allow", "status"), [(BUDGET, [], 403), (BUDGET, ["unbilled"], 200), ("", [], 200)])

@@ -240,6 +240,7 @@ pub(super) fn response_of(response: &ProviderResponse) -> v1::ProviderResponse {
         service_tier: response.service_tier.clone(),
         output_bytes: response.output_bytes,
         background: response.background,
+        request: response.request,
     };
     message.trim();
     message

@@ -151,6 +151,10 @@ pub const PACE_WITHIN: (f64, f64) = (10.0, 500.0);
 pub const PACE_SAMPLE_MIN: (Duration, u64) = (Duration::from_secs(1), 100);
 /// About so many of its last calls make up a model's pace.
 pub const PACE_MEMORY: f64 = 16.0;
+/// The tokens of speech that comes without a usage. A minute has about 900 characters, and 1,250 tokens at OpenAI.
+pub const SPEECH_TOKENS_PER_100_CHARACTERS: u64 = 140;
+/// The tokens of an image that comes without a usage: about those of a square one of medium quality at OpenAI.
+pub const IMAGE_TOKENS: u64 = 1_000;
 /// Models whose pace a node keeps, in under 1 MiB.
 pub const PACES_MAX: usize = 4_096;
 /// Gateways whose reports a node keeps, in at most 16 MiB.

@@ -5,6 +5,7 @@
 
 use super::prices::{self, Match};
 use super::setting::{Setting, Stake};
+use crate::limits::{IMAGE_TOKENS, SPEECH_TOKENS_PER_100_CHARACTERS};
 use crate::shards::{Course, Shards};
 use std::time::Duration;
 use weir_admission::{
@@ -13,7 +14,7 @@ use weir_admission::{
 };
 use weir_proto::call::{Ignored, Unparsed};
 use weir_proto::convert::billing;
-use weir_proto::v1::BillingRules;
+use weir_proto::v1::{BillingRules, SentRequest};
 use weir_provider::Parsed;
 use weir_usage::{Billed, Ended, Ending, Kind, Pricing, bill};
 
@@ -36,6 +37,7 @@ struct End<'a> {
     ended: Option<&'a Ended>,
     /// The model that the response names; empty if it names none.
     model: &'a str,
+    request: SentRequest,
 }
 
 impl<'a> End<'a> {
@@ -59,7 +61,29 @@ impl<'a> End<'a> {
             stated: unparsed.map_or(actual, Unparsed::stated),
             ended,
             model: unparsed.map_or("", |it| &it.response().model),
+            request: (unparsed.and_then(|it| it.response().request)).unwrap_or_default(),
         }
+    }
+
+    /// The use that the request implies, if the provider may have worked and nobody tells any other.
+    fn implied_use(&self) -> Option<Amounts> {
+        let may_have_worked = |it: &Ended| it.has_worked() || it.ending == Ending::NoResponse;
+        let is_untold = |it: &Ended| it.usage.is_none() && self.stated.is_empty();
+        self.ended
+            .filter(|it| is_untold(it) && may_have_worked(it))?;
+        let [characters, images] = [self.request.characters, self.request.images].map(u64::from);
+        let speech = (characters * SPEECH_TOKENS_PER_100_CHARACTERS).div_ceil(100);
+        let all: [(&str, u64); 4] = [
+            ("characters", characters),
+            ("images", images),
+            (Kind::Seconds.name(), self.request.seconds.into()),
+            (Kind::Output.name(), speech + images * IMAGE_TOKENS),
+        ];
+        let used = all.into_iter().filter(|(_, units)| *units > 0);
+        let used = used.filter_map(|(name, units)| Some((DimensionName::new(name).ok()?, units)));
+        Amounts::new(used.collect())
+            .ok()
+            .filter(|it| !it.is_empty())
     }
 
     /// What the operation is to have, and what its caller is told.
@@ -246,7 +270,7 @@ impl Setting {
     }
 
     fn price(&self, shards: &Shards, terms: &Terms<'_>, end: &End<'_>) -> Billed {
-        let matched = prices::entry_for(terms.policy, terms.labels, end.model);
+        let matched = prices::entry_for(terms.policy, terms.labels, end.model, end.request.renamed);
         let entry = matched.map(|it| it.entry);
         let pricing = matched.map(|Match { entry, is_doubtful }| Pricing {
             is_doubtful,
@@ -268,12 +292,13 @@ impl Setting {
                 .paces
                 .apply((end.target, model), course, ended);
         }
-        let billed = bill(
-            ended.as_ref(),
-            end.stated,
-            &self.dimensions,
-            pricing.as_ref(),
-        );
+        let implied = end.implied_use();
+        let stated = implied.as_ref().unwrap_or(end.stated);
+        let mut billed = bill(ended.as_ref(), stated, &self.dimensions, pricing.as_ref());
+        if implied.is_some() {
+            billed.ignored.clear();
+            billed.billing.estimated = Some(EstimateCause::NoUsage);
+        }
         if let Some(what) = &billed.unpriced {
             shards.bookings().note_doubt(end.target, what);
         }
@@ -301,7 +326,7 @@ pub(super) fn rules_of(
     peek(shards, target, |state| {
         let basis = state.pricing_basis(target, grant)?;
         let (policy, day) = (basis.policy, clocks.day_of(&basis));
-        let matched = prices::entry_for(policy, basis.labels, "");
+        let matched = prices::entry_for(policy, basis.labels, "", false);
         let mut rules = billing::write(
             matched.map(|it| it.entry),
             policy.use_stated_cost,

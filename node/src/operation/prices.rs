@@ -11,11 +11,13 @@ pub(super) struct Match<'a> {
     pub(super) is_doubtful: bool,
 }
 
-/// The prices of a call with these labels, whose response names this model; `None` if it has none.
+/// The prices of a call with these labels, whose response names this model; `None` if it has none. `is_renamed` says that the
+/// operator has put another model in the place of the label's.
 pub(super) fn entry_for<'a>(
     policy: &'a Policy,
     labels: &Labels,
     answered: &str,
+    is_renamed: bool,
 ) -> Option<Match<'a>> {
     let label = policy
         .priced_label()
@@ -51,6 +53,11 @@ pub(super) fn entry_for<'a>(
         {
             other
         }
+        // The operator sells this model at the price of the caller's name, which the provider's invoice will not have.
+        other if is_renamed && is_other => Match {
+            is_doubtful: own.is_doubtful || other.is_some(),
+            ..own
+        },
         // A deployment such as `gpt-5-eu` has its own prices for the model that it runs.
         Some(other) if own.is_doubtful || !is_named_after(asked, answered) => Match {
             entry: other.entry,

@@ -243,6 +243,8 @@ pub struct ProviderResponse {
     pub output_bytes: Option<u64>,
     /// True if the call has started a batch or other work that ends later.
     pub background: bool,
+    /// What a gateway knows from the call's request.
+    pub request: Option<crate::v1::SentRequest>,
 }
 
 /// Gives up the place in the queue or the unused grant of an attempt.

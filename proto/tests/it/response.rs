@@ -82,6 +82,12 @@ fn what_is_beyond_a_bound_is_left_out() {
         service_tier: "t".repeat(128),
         output_bytes: Some(u64::MAX),
         background: true,
+        request: Some(v1::SentRequest {
+            renamed: true,
+            characters: u32::MAX,
+            images: u32::MAX,
+            seconds: u32::MAX,
+        }),
     };
     let beyond = [
         ("authorization".into(), "secret".into()),

@@ -84,6 +84,7 @@ impl UngatedEnd {
                 partial: response.partial,
                 output_bytes: response.output_bytes,
                 background: response.background,
+                request: response.request,
                 ..ProviderResponse::default()
             };
             if self.outcome == CallOutcome::Unspecified && response.status < 400 {

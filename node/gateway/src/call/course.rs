@@ -188,10 +188,6 @@ impl<'a> Exchange<'a> {
             prepared,
             prospects: tries.prospects(&prepared.upstream.name, is_repeatable),
             sends_heartbeats: outline.has_budget,
-            is_billed_as_asked: (prepared.model.as_deref()).is_some_and(|it| {
-                prepared.upstream.own_name(Some(it)).is_some()
-                    && outline.may_price(&prepared.upstream, it)
-            }),
         };
         // Comments end a silence, and are no output.
         let is_short = prepared.is_stream && silence <= SILENCE_BEFORE_OUTPUT_MAX;

@@ -8,12 +8,11 @@ use crate::config::{Api, PolicyUpstreams, Route};
 use crate::keys::Identity;
 use crate::limits::{POLICY_READ_AGAIN_AFTER, POLICY_READ_EVERY, POLICY_READ_WITHIN};
 use crate::shared::lock;
-use crate::upstream::Upstream;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, Weak};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use weir_admission::lean::IntoTree as _;
-use weir_admission::{DimensionName, LabelName, LabelValue};
+use weir_admission::{DimensionName, LabelName};
 use weir_client::{Call, Client, Error, wire};
 
 /// The parts of a policy that an ask depends on. The default stands for a policy that could not be read.
@@ -26,8 +25,6 @@ pub(crate) struct Outline {
     pub(super) upstreams: PolicyUpstreams,
     /// True if the policy has no prices at all.
     is_free: bool,
-    /// The names and patterns that have prices, without the `*` for all others, by their upstream. `None` stands for the target.
-    priced_names: BTreeMap<Option<String>, Vec<LabelValue>>,
     /// True if a limit counts money.
     pub(super) has_budget: bool,
     /// True if one of those never resets.
@@ -79,7 +76,6 @@ impl Outline {
             upstreams: PolicyUpstreams::of(policy),
             is_free: policy.prices.is_empty()
                 && policy.upstreams.iter().all(|it| it.prices.is_empty()),
-            priced_names: priced_names(policy),
             members: members.into_tree(),
             compared: Mutex::default(),
         }
@@ -117,14 +113,6 @@ impl Outline {
         !self.is_free
     }
 
-    /// False if the policy is known to have no price but that of `*` for this name of a model at this upstream.
-    pub(super) fn may_price(&self, upstream: &Upstream, model: &str) -> bool {
-        // A call that is not routed names its upstream's provider.
-        let is_its = |name: &String| *name == upstream.name || *name == upstream.provider;
-        let tables = (self.priced_names.iter()).filter(|it| it.0.as_ref().is_none_or(is_its));
-        !self.is_known() || tables.flat_map(|it| it.1).any(|it| it.matches(model))
-    }
-
     fn is_known(&self) -> bool {
         self.dimensions.is_some()
     }
@@ -133,7 +121,7 @@ impl Outline {
         self.first_priority == other.first_priority
             && self.dimensions == other.dimensions
             && self.upstreams == other.upstreams
-            && (self.is_free, &self.priced_names) == (other.is_free, &other.priced_names)
+            && self.is_free == other.is_free
             && (self.has_budget, self.has_credit) == (other.has_budget, other.has_credit)
             && self.has_overdraft == other.has_overdraft
             && self.has_overdraft_in_sum == other.has_overdraft_in_sum
@@ -188,22 +176,6 @@ impl Outline {
     pub(crate) fn counts(&self, dimension: &str) -> bool {
         (self.dimensions.as_ref()).is_none_or(|it| it.contains(dimension))
     }
-}
-
-/// See [`Outline::priced_names`].
-fn priced_names(policy: &wire::Policy) -> BTreeMap<Option<String>, Vec<LabelValue>> {
-    let of_target = (None, &policy.prices, &policy.price_aliases);
-    let of_upstreams =
-        (policy.upstreams.iter()).map(|it| (Some(it.name.clone()), &it.prices, &it.price_aliases));
-    let tables = of_upstreams.chain([of_target]);
-    let names = tables.map(|(upstream, prices, aliases)| {
-        let names = prices.values().flat_map(|it| it.values.keys());
-        let names = names
-            .chain(aliases.keys())
-            .filter(|it| *it != LabelValue::OTHERS);
-        (upstream, names.flat_map(|it| LabelValue::new(it)).collect())
-    });
-    names.into_tree()
 }
 
 /// The outline of each route's target.

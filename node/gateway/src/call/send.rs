@@ -48,8 +48,6 @@ pub(super) struct Try<'a> {
     pub(super) prospects: Prospects,
     /// True if the ask has promised heartbeats.
     pub(super) sends_heartbeats: bool,
-    /// True if the upstream has another name for the model, and the price of the caller's name holds whichever model answers.
-    pub(super) is_billed_as_asked: bool,
 }
 
 impl Try<'_> {
@@ -69,7 +67,6 @@ impl Try<'_> {
             self.route.api,
             self.prepared,
             self.silence,
-            self.is_billed_as_asked,
         );
         let mut sending = Sending::new(
             flight,

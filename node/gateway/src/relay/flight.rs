@@ -34,6 +34,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::unconstrained;
 use tokio::time::{Instant, timeout, timeout_at};
 use weir_client::provider::watched::{Framing, Running, Watched};
+use weir_client::wire::SentRequest;
 use weir_client::{Guard, provider};
 
 /// For how long a stream is read after its caller has left.
@@ -70,7 +71,7 @@ pub(crate) struct Flight {
     pub(super) dialect: Option<Dialect>,
     input_tokens_max: u64,
     fee: Option<String>,
-    is_billed_as_asked: bool,
+    request: Option<SentRequest>,
     /// How long the upstream may be silent.
     silence: Duration,
     sent_at: Instant,
@@ -103,7 +104,6 @@ impl Flight {
         api: Api,
         prepared: &Prepared,
         silence: Duration,
-        is_billed_as_asked: bool,
     ) -> Flight {
         worker.shared.metrics.running.inc();
         Flight {
@@ -119,7 +119,7 @@ impl Flight {
             dialect: prepared.dialect(),
             input_tokens_max: prepared.input_tokens_max(),
             fee: prepared.fee.clone(),
-            is_billed_as_asked,
+            request: prepared.sent_request(),
             silence,
             sent_at: Instant::now(),
         }
@@ -143,7 +143,7 @@ impl Flight {
         let read = read
             .with_answers(self.answers)
             .with_extra(self.fee.as_deref())
-            .renamed(self.is_billed_as_asked);
+            .with_request(self.request);
         let coding = parts.headers.get_all(TRANSFER_ENCODING).iter().next_back();
         let is_chunked =
             coding.is_some_and(|it| it.as_bytes().to_ascii_lowercase().ends_with(b"chunked"));

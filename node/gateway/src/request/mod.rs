@@ -16,6 +16,7 @@ mod defaults;
 mod endpoint;
 mod headers;
 mod key;
+mod media;
 mod models;
 mod path;
 mod prepared;

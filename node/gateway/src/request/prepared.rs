@@ -5,7 +5,7 @@ use super::choice::{self, Choice, Routing};
 use super::costs::{self, Tokens};
 use super::endpoint::{self, Endpoint, Work};
 use super::headers::{self, Terms};
-use super::{key_of, models, query, wishes_of};
+use super::{key_of, media, models, query, wishes_of};
 use crate::config::{Api, Route, Upstream};
 use crate::description::SealedIds;
 use crate::refusal::{Refusal, quoted};
@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use weir_client::Call;
 use weir_client::provider::Estimate;
+use weir_client::wire::SentRequest;
 use weir_provider::Profiles;
 
 /// The kind of stream that a call asks for, by how it shows its end.
@@ -53,6 +54,8 @@ pub struct Prepared {
     pub(crate) fee: Option<String>,
     labels: BTreeMap<String, String>,
     pub(super) tokens: Option<Tokens>,
+    /// The sound and images that the request asks for.
+    media: SentRequest,
     is_background: bool,
     choice: Choice,
     pub(super) affinity: Option<Digest>,
@@ -134,6 +137,7 @@ pub fn prepare(
         read_on: ReadOn::of(route.read_to_end, context.is_priced),
         labels,
         tokens: None,
+        media: media::of(&path, &facts, &body),
         is_background: false,
         choice,
         affinity,
@@ -491,6 +495,16 @@ impl Prepared {
     /// has no prompt. A served call that ends without its usage is to be charged at least this.
     pub fn input_tokens_max(&self) -> u64 {
         self.tokens.map_or(0, |it| it.input_max + it.documents)
+    }
+
+    /// What the cluster needs of the request to bill the call at its present upstream; `None` if nothing.
+    pub(crate) fn sent_request(&self) -> Option<SentRequest> {
+        let renamed = self.upstream.own_name(self.model.as_deref()).is_some();
+        Some(SentRequest {
+            renamed,
+            ..self.media
+        })
+        .filter(|it| *it != SentRequest::default())
     }
 
     /// The upper bound of the tokens of all answers.

@@ -109,6 +109,7 @@ fn on_the_wire(end: &Value) -> (i32, Option<wire::ProviderResponse>) {
             service_tier: text("service_tier"),
             output_bytes: it["output_bytes"].as_u64(),
             background: it["background"] == true,
+            request: None,
             headers_after_us: 0,
         }
     });

@@ -49,10 +49,10 @@ macro_rules! same_response {
         impl From<$from::ProviderResponse> for $to::ProviderResponse {
             fn from(response: $from::ProviderResponse) -> $to::ProviderResponse {
                 let $from::ProviderResponse {
-                    status, headers_after_us, headers, error, usage, partial, model, service_tier, output_bytes, background,
+                    status, headers_after_us, headers, error, usage, partial, model, service_tier, output_bytes, background, request,
                 } = response;
                 $to::ProviderResponse {
-                    status, headers_after_us, headers, error, usage, partial, model, service_tier, output_bytes, background,
+                    status, headers_after_us, headers, error, usage, partial, model, service_tier, output_bytes, background, request,
                 }
             }
         }

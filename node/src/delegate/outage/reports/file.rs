@@ -134,6 +134,7 @@ pub(super) mod tests {
             service_tier: "flex".into(),
             output_bytes: Some(10),
             background: true,
+            request: None,
         };
         let call = v1::UngatedCall {
             target: "llm".into(),
