@@ -193,7 +193,7 @@ func (f *finder) keepUsage(usage object) {
 		clear(f.usage)
 	}
 	f.isUsageOfChoices = isOfChoice
-	merge(f.usage, usage)
+	merge(f.usage, usage, countsAnything([]any{usage["input_tokens"], usage["prompt_tokens"], usage["promptTokenCount"]}))
 	// Each object has a bounded number of fields, but a stream could fill four levels of them.
 	shrunk(f.usage, usageBytesMax)
 	f.document.hasUsage = true

@@ -34,11 +34,7 @@ func usageIn(field string, fields object) object {
 
 // merge lets later values replace earlier ones. Zeros do so only beside a count of the input, since some gateways send
 // them for what an event does not tell.
-func merge(known, later object) {
-	mergeFields(known, later, countsAnything(later["input_tokens"]))
-}
-
-func mergeFields(known, later object, tellsAll bool) {
+func merge(known, later object, tellsAll bool) {
 	// In order, so that it is always the same fields that find no room.
 	for _, name := range slices.Sorted(maps.Keys(later)) {
 		before, isKnown := known[name]
@@ -46,7 +42,7 @@ func mergeFields(known, later object, tellsAll bool) {
 		laterFields, isObject := later[name].(object)
 		switch {
 		case wasObject && isObject:
-			mergeFields(beforeFields, laterFields, tellsAll)
+			merge(beforeFields, laterFields, tellsAll)
 		case isKnown && !tellsAll && later[name] == json.Number("0"):
 		case isKnown || len(known) < usageFieldsMax:
 			known[name] = later[name]
@@ -235,7 +231,7 @@ func (s *searches) addTo(usage object) {
 			isMissing = isMissing && details[tool+"_requests"] == nil && details[tool+"_calls"] == nil
 		}
 		if isMissing {
-			merge(usage, object{"server_tool_use": object{tool + "_requests": json.Number(strconv.FormatInt(s.most[tool], 10))}})
+			merge(usage, object{"server_tool_use": object{tool + "_requests": json.Number(strconv.FormatInt(s.most[tool], 10))}}, false)
 		}
 	}
 }

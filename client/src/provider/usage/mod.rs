@@ -45,7 +45,10 @@ impl Usage {
             self.fields.clear();
         }
         self.is_of_choices = is_of_choice;
-        merge(&mut self.fields, later);
+        let counts = |name| later.get(name).is_some_and(counts_anything);
+        let tells_all =
+            counts("input_tokens") || counts("prompt_tokens") || counts("promptTokenCount");
+        merge(&mut self.fields, later, tells_all);
         self.bytes += bytes;
         // Events with ever new names must not fill the memory.
         if self.bytes > 4 * RESPONSE_USAGE_BYTES_MAX {
@@ -76,7 +79,7 @@ impl Usage {
     /// The usage as JSON, with the use that the answer has told outside it, and whether some of either is missing.
     pub(super) fn finish(mut self) -> (String, bool) {
         if let Some(missing) = searches::missing_from(&self.fields, self.searches) {
-            merge(&mut self.fields, missing);
+            merge(&mut self.fields, missing, false);
         }
         let queries = (!self.queries.is_empty()).then(|| Value::from(self.queries.len()));
         let has_images = (self.tools.as_ref()).is_some_and(|it| counts_anything(&it["image_gen"]));
@@ -130,18 +133,11 @@ fn counts_anything(value: &Value) -> bool {
 
 /// Later values replace earlier ones. Zeros do so only beside a count of the input, since some gateways send them for what an event
 /// does not tell.
-fn merge(known: &mut Map<String, Value>, later: Map<String, Value>) {
-    let tells_all = later.get("input_tokens").is_some_and(counts_anything);
-    merge_fields(known, later, tells_all);
-}
-
-fn merge_fields(known: &mut Map<String, Value>, later: Map<String, Value>, tells_all: bool) {
+fn merge(known: &mut Map<String, Value>, later: Map<String, Value>, tells_all: bool) {
     for (name, value) in later {
         let has_room = known.len() < USAGE_FIELDS_MAX;
         match (known.get_mut(&name), value) {
-            (Some(Value::Object(known)), Value::Object(later)) => {
-                merge_fields(known, later, tells_all)
-            }
+            (Some(Value::Object(known)), Value::Object(later)) => merge(known, later, tells_all),
             (Some(_), value) if value == 0 && !tells_all => {}
             (Some(known), value) => *known = value,
             (None, value) if has_room => drop(known.insert(name, value)),

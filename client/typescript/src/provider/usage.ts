@@ -16,7 +16,7 @@ export function usageIn(field: string, fields: Json): Json {
  * what an event does not tell.
  */
 export function merge(known: Json, later: Json): void {
-  mergeFields(known, later, countsAnything(later.input_tokens));
+  mergeFields(known, later, countsAnything([later.input_tokens, later.prompt_tokens, later.promptTokenCount]));
   // Each object has a bounded number of fields, but a stream could fill four levels of them.
   shrink(known, USAGE_BYTES_MAX);
 }
