@@ -31,6 +31,8 @@ pub struct Config {
     pub members: BTreeMap<NodeId, Profile>,
     /// Peer or client addresses of members. With any, an empty directory joins their cluster and never founds one.
     pub join: Vec<String>,
+    /// True if a majority of the founders may found the cluster without an answer from the others, which may have its data.
+    pub found_by_majority: bool,
     /// Number of shards, fixed at the founding. A node that joins learns it, and the cluster's name.
     pub shards: u32,
     /// Replicas per shard when the catalog is created: 1, 3 or 5. `None` means 3, or 5 with five founders.
@@ -61,6 +63,7 @@ impl Config {
                 .map(|(node, peer)| (node, Profile::at(peer)))
                 .into_tree(),
             join: Vec::new(),
+            found_by_majority: false,
             shards,
             replicas: None,
             feature_level_max: FeatureLevel::NEWEST,

@@ -107,6 +107,8 @@ pub const BLOCKED_AFTER: Duration = Duration::from_millis(2500);
 /// How often other addresses are tried while a peer is missing, and a connection is replaced on which something else than the
 /// peer answers. Each time opens connections.
 pub const DISCOVER_EVERY: Duration = Duration::from_secs(1);
+/// How often an empty founder logs which others it waits for. Founders that start together have met before the first time.
+pub const FOUNDERS_MISSED_EVERY: Duration = Duration::from_secs(10);
 /// Time after its start in which a sole founder gives way to the cluster that it founded before: many rounds of gossip,
 /// and too short to have stored much.
 pub const FOUNDING_CONTESTED_WITHIN: Duration = Duration::from_secs(10);

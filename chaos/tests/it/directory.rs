@@ -1,6 +1,6 @@
 //! A data directory belongs to one node of one cluster.
 
-use crate::rig::{Rig, TARGET, exclusive, probe, program};
+use crate::rig::{Rig, TARGET, exclusive, probe, program, until};
 use std::collections::BTreeMap;
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
@@ -128,6 +128,81 @@ async fn a_start_without_write_permission_changes_nothing() {
     set_mode(&directory.join("lock"), 0o600);
     cluster.start().await.unwrap();
     cluster.wait_until_whole().await.unwrap();
+}
+
+/// Two of three founders start without their volumes, and the one that has the data comes later.
+async fn empty_founders_wait_for_the_third(feature_level_max: &str) {
+    let _exclusive = exclusive().await;
+    let mut cluster = Cluster::new(program(), 2).unwrap();
+    cluster.set_variable("WEIR__CLUSTER__FEATURE_LEVEL_MAX", feature_level_max);
+    cluster.start().await.unwrap();
+    let cluster_id = async |cluster: &Cluster| {
+        let status = cluster.client().unwrap().status().await;
+        status.unwrap().cluster_id
+    };
+    let before = cluster_id(&cluster).await;
+    until("contact between all nodes", async || {
+        let met = std::fs::read_to_string(cluster.data(3).join("met")).unwrap();
+        (met.matches("\npeer ").count() == 2).then_some(())
+    })
+    .await;
+    for id in cluster.ids() {
+        cluster.take(id).unwrap().kill().await.unwrap();
+    }
+    let empty = [1, 2];
+    for id in empty {
+        std::fs::rename(cluster.data(id), cluster.data(id).with_extension("volume")).unwrap();
+        cluster.start_node(id).unwrap();
+    }
+    let begun = Instant::now();
+    while begun.elapsed() < NO_QUORUM_FOR {
+        for id in empty {
+            let (status, text) = probe(cluster.host(id), "/readyz").await;
+            assert_eq!(status, 503, "node {id} is {text}");
+        }
+        sleep(Duration::from_millis(50)).await;
+    }
+    cluster.start_node(3).unwrap();
+    for id in empty {
+        until("a refusal", async || {
+            let log = tail(&cluster.log(id), 200);
+            log.contains("a peer refuses this node").then_some(())
+        })
+        .await;
+        assert_eq!(probe(cluster.host(id), "/readyz").await.0, 503);
+    }
+    for id in empty {
+        cluster.take(id).unwrap().kill().await.unwrap();
+        std::fs::remove_dir_all(cluster.data(id)).unwrap();
+        std::fs::rename(cluster.data(id).with_extension("volume"), cluster.data(id)).unwrap();
+    }
+    cluster.start().await.unwrap();
+    assert_eq!(cluster_id(&cluster).await, before);
+}
+
+#[tokio::test]
+async fn a_majority_without_its_volumes_founds_no_cluster() {
+    empty_founders_wait_for_the_third("0").await;
+}
+
+#[tokio::test]
+async fn a_majority_without_its_volumes_founds_no_cluster_without_a_catalog() {
+    empty_founders_wait_for_the_third("2").await;
+}
+
+#[tokio::test]
+async fn a_majority_founds_a_cluster_if_it_is_told_to() {
+    let _exclusive = exclusive().await;
+    let mut cluster = Cluster::new(program(), 2).unwrap();
+    cluster.set_variable("WEIR__CLUSTER__FOUND_BY_MAJORITY", "true");
+    for id in [1, 2] {
+        cluster.start_node(id).unwrap();
+    }
+    until("a ready node", async || {
+        (probe(cluster.host(1), "/readyz").await.0 == 200).then_some(())
+    })
+    .await;
+    cluster.start().await.unwrap();
 }
 
 /// It has lost its votes, so it must not be part of a quorum.

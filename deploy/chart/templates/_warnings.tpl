@@ -15,7 +15,7 @@ rejoin: node {{ . }} is no founder, and joins anyway.
   {{- end }}
 {{- end }}
 {{- if and .Values.rejoin .Release.IsInstall }}
-rejoin: these nodes take no part in founding a cluster. For a new one, leave the list empty.
+rejoin: these nodes take no part in founding a cluster, and the other founders wait for them. For a new one, leave the list empty.
 {{- end }}
 {{- with .Values.zones.ofNodes }}
   {{- if lt (len .) $nodes }}

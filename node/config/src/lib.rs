@@ -202,6 +202,7 @@ impl Config {
             node: self.node,
             members: self.profiles(),
             join: self.membership.join.clone(),
+            found_by_majority: self.membership.found_by_majority,
             replicas: self.membership.replicas,
             feature_level_max: self
                 .membership

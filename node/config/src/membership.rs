@@ -13,6 +13,8 @@ use weir_raft::{FeatureLevel, NodeId};
 pub struct MembershipConfig {
     /// Peer addresses of members. With any, an empty data directory joins their cluster and never founds one.
     pub join: Vec<String>,
+    /// True if a majority of the founders may found the cluster without an answer from the others.
+    pub found_by_majority: bool,
     /// The node's failure domain; empty for none.
     pub zone: String,
     /// The node's region; empty for none.
@@ -58,6 +60,7 @@ impl Config {
     pub(super) fn check_membership(&self) -> Result<(), (String, String)> {
         let MembershipConfig {
             join,
+            found_by_majority: _,
             zone,
             region,
             edge: _,

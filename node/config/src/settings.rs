@@ -55,6 +55,7 @@ struct ClusterSection {
     shards: u32,
     replicas: u32,
     join: Vec<String>,
+    found_by_majority: bool,
     feature_level_max: u32,
     member: Vec<MemberSection>,
 }
@@ -108,6 +109,7 @@ impl Settings {
             members,
             membership: MembershipConfig {
                 join: self.cluster.join,
+                found_by_majority: self.cluster.found_by_majority,
                 zone: self.node.zone,
                 region: self.node.region,
                 edge: self.node.edge,

@@ -300,6 +300,7 @@ async fn an_upgrade_that_a_dead_node_holds_up_names_the_command_that_goes_on_wit
     let mut cluster = weir_node::dev::Cluster::start_with(options, held)
         .await
         .unwrap();
+    cluster.ready(PATIENCE).await.unwrap();
     cluster.kill(NodeId(3)).await.unwrap();
     let is_refused = async || {
         let (code, _, stderr) = ctl(&cluster, &["upgrade", "--yes"]).await;

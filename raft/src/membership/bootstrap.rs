@@ -179,6 +179,7 @@ mod tests {
             node: NodeId(2),
             members: members(3),
             join: Vec::new(),
+            found_by_majority: false,
             shards: 16,
             replicas: None,
             feature_level_max: FeatureLevel::NEWEST,

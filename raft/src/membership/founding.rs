@@ -1,20 +1,22 @@
 //! How a new cluster gets its catalog, and its groups their first entries.
 //!
-//! Founders know each other from their configuration. Once most of them have met, all empty and all able, they start group
+//! Founders know each other from their configuration. Once all of them have met, all empty and all able, they start group
 //! 0, and whoever is first draws the cluster's id. If one has an older program, or data without a catalog, the cluster begins
 //! without one, and gets it when its level is [raised](super::raise).
+//!
+//! A majority is not enough. A founder whose volume is missing looks new, so the one that is silent may have the only data.
 
-use crate::FeatureLevel;
 use crate::consensus::Consensus;
-use crate::limits::{CONTACT_EVERY, PEER_RETRY_AFTER};
+use crate::limits::{CONTACT_EVERY, FOUNDERS_MISSED_EVERY, PEER_RETRY_AFTER};
 use crate::membership::bootstrap::{self, bootstrap_rank};
 use crate::membership::catalog::{Audit, Catalog, ClusterId, GroupId, VoteFence};
 use crate::membership::context::MemberContext;
 use crate::membership::join;
 use crate::transport::Connection;
+use crate::{FeatureLevel, NodeId};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 /// The released name of this module in log filters.
 pub(super) const LOG: &str = "weir_raft::founding";
@@ -44,13 +46,14 @@ impl Founder {
             }
         }
         if !empty.is_empty() && self.context.catalog.get().is_none() {
-            self.until_not_replaced().await;
+            self.until_accepted().await;
         }
         futures::future::join_all(empty.iter().map(|shard| self.bootstrap(shard))).await;
     }
 
     /// Tries to bring about a catalog. Returns only if the cluster is to have none.
     async fn found(&self) {
+        let mut warned_at = Instant::now();
         for round in 0.. {
             let inviting = self.context.gossip.exchange_with_all(self.patience()).await;
             let peers = self.context.connections.peer_view().peers();
@@ -60,12 +63,14 @@ impl Founder {
                 sleep(CONTACT_EVERY).await;
             } else if peers.values().any(|peer| peer.founded) {
                 return;
-            } else if self.context.is_quorum_of_founders(peers.len() + 1) {
+            } else if self.have_enough_answered() {
                 // One goes first, so that the votes are not split.
                 if round > 0 || peers.keys().all(|peer| *peer > self.context.config.node) {
                     self.create().await;
                 }
                 sleep(self.patience()).await;
+            } else {
+                self.warn_of_missing(&mut warned_at);
             }
             sleep(PEER_RETRY_AFTER).await;
         }
@@ -91,8 +96,8 @@ impl Founder {
         }
     }
 
-    /// The highest level that this founder and those that have answered allow. A quorum founds the cluster, so a founder that
-    /// comes later with an older program is kept out, like any node that is too old.
+    /// The highest level that this founder and those that have answered allow. If a majority founds the cluster, a founder
+    /// that comes later with an older program is kept out, like any node that is too old.
     fn first_level(&self) -> FeatureLevel {
         let peers = self.context.connections.peer_view().peers();
         let allowed = peers.values().map(|peer| peer.level_max);
@@ -158,10 +163,37 @@ impl Founder {
             .any(Connection::knew_other_directory)
     }
 
-    async fn until_not_replaced(&self) {
+    /// The other founders that do not answer this node, or refuse it.
+    fn missing(&self) -> Vec<NodeId> {
+        let (config, peer_view) = (&self.context.config, self.context.connections.peer_view());
+        let is_missing = |node: &NodeId| *node != config.node && !peer_view.answers(*node);
+        config.members.keys().copied().filter(is_missing).collect()
+    }
+
+    fn have_enough_answered(&self) -> bool {
+        let (config, missing) = (&self.context.config, self.missing().len());
+        let answered = config.members.len() - missing;
+        missing == 0 || (config.found_by_majority && self.context.is_quorum_of_founders(answered))
+    }
+
+    fn warn_of_missing(&self, warned_at: &mut Instant) {
+        if warned_at.elapsed() < FOUNDERS_MISSED_EVERY {
+            return;
+        }
+        *warned_at = Instant::now();
+        tracing::warn!(
+            target: LOG,
+            missing = ?Vec::from_iter(self.missing().iter().map(|node| node.0)),
+            "this node has no data, and founds no cluster until the other founders answer; if the cluster has run before, \
+             start this node on its volume; if it is new, start the missing founders, or set cluster.found_by_majority"
+        );
+    }
+
+    /// Without a catalog, the first entry of a shard is what founds the cluster, so it waits for the same answers.
+    async fn until_accepted(&self) {
         self.context.gossip.exchange_with_all(self.patience()).await;
-        while self.is_replaced() {
-            sleep(CONTACT_EVERY).await;
+        while self.is_replaced() || !self.have_enough_answered() {
+            sleep(PEER_RETRY_AFTER).await;
         }
     }
 

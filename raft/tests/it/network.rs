@@ -322,6 +322,7 @@ async fn nodes_with_different_configurations_refuse_each_other() {
         election_min_ms: 1000,
         election_max_ms: 1500,
     };
+    world.config.found_by_majority = true;
     world.start(NodeId(1)).await;
     world.start(NodeId(2)).await;
     world.leader(0).await;

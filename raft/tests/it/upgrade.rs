@@ -83,6 +83,7 @@ async fn a_mixed_cluster_switches_only_when_all_voters_know_the_rules_at_once() 
     let [one, two, three] = [1, 2, 3].map(NodeId);
     let mut world = World::unstarted(3, 1).await;
     world.config.feature_level_max = FeatureLevel::REPLY_WINDOWS;
+    world.config.found_by_majority = true;
     world.start(one).await;
     world.start(two).await;
     world.commit(0, vec![put("a", 100), admit("a", 1)]).await;

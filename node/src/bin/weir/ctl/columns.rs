@@ -8,7 +8,7 @@ later ones with the feature level, which `upgrade` raises.
 Columns of nodes:
     CLIENTS, PEERS  addresses for clients and for the other nodes
     STATE           up, drained, no answer, `unreachable from` nodes that cannot connect to its peer address, or
-                    `refused by` nodes that reject it because it lost its data directory
+                    `refused by` nodes that reject it: either side may have lost its data directory
     VERSION, UP     release with its commit, and time since start
     LEADS           number of shards that it leads with a quorum
 
