@@ -5,6 +5,7 @@ use crate::support::*;
 use serde_json::json;
 use std::collections::BTreeSet;
 use weir_client::{Call, Client, Mode, Options, Outcome};
+use weir_kit::until;
 use weir_node::config::Config;
 use weir_node::dev::{Cluster, ClusterError, ClusterOptions};
 use weir_raft::{FeatureLevel, NodeId, Timing};
@@ -213,6 +214,27 @@ async fn a_node_without_replicas_is_ready_and_names_the_leaders() {
 
     cluster.remove(edge, PATIENCE).await.unwrap();
     expect(&cluster, "status", 0, "1 node,").await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn waiting_for_the_placement_includes_its_leaders() {
+    let mut cluster = start_with_target(3).await;
+    cluster.settled(PATIENCE).await.unwrap();
+    let stopped = [NodeId(1), NodeId(2)];
+    for node in stopped {
+        cluster.kill(node).await.unwrap();
+    }
+    let is_leaderless = async || {
+        let (_, stdout, _) = ctl(&cluster, &["placement"]).await;
+        stdout.contains("no leader")
+    };
+    assert!(until(PATIENCE, is_leaderless).await);
+    expect(&cluster, "placement --wait --timeout 1s", 1, " missing").await;
+    for node in stopped {
+        cluster.restart(node).await.unwrap();
+    }
+    expect(&cluster, "placement --wait --timeout 30s", 0, "in place").await;
     cluster.shutdown().await;
 }
 

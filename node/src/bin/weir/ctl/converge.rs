@@ -7,7 +7,7 @@ use std::io::{Write as _, stderr};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use weir_client::Client;
-use weir_node::plural::named;
+use weir_node::plural::{counted, named};
 use weir_proto::v1::{Member, MemberState, Membership};
 
 /// Pause between two looks at the cluster.
@@ -50,7 +50,7 @@ pub(super) async fn until(
 ) -> Result<Membership, CtlError> {
     let (begun, mut shown) = (Instant::now(), String::new());
     while !is_done(&now) {
-        let progress = show::progress(&now) + &handing_over(&now);
+        let progress = show::progress(&now) + &without_leader(&now) + &handing_over(&now);
         if begun.elapsed() >= timeout {
             return Err(CtlError::Refused(format!(
                 "not complete in time: {progress}. The cluster goes on; see `weir ctl placement`"
@@ -71,6 +71,19 @@ pub(super) async fn until(
         }
     }
     Ok(now)
+}
+
+/// The number of groups, the catalog among them, of which no leader is known.
+pub(super) fn leaderless(now: &Membership) -> usize {
+    let groups = now.shards.iter().chain(&now.catalog);
+    groups.filter(|group| group.leader == 0).count()
+}
+
+fn without_leader(now: &Membership) -> String {
+    match leaderless(now) {
+        0 => String::new(),
+        groups => format!("; {} missing", counted(groups, "leader")),
+    }
 }
 
 /// Names the running members that are leaving and have no replica left, if there are any.

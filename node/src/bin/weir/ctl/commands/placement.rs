@@ -12,10 +12,10 @@ use weir_proto::v1::{Membership, PlacementSettings};
 
 #[derive(Clone, Debug, Args)]
 pub(in crate::ctl) struct PlacementArgs {
-    /// First wait until every replica is where it is wanted.
+    /// First wait until every replica is where it is wanted, and no leader is missing.
     #[arg(long)]
     wait: bool,
-    /// Exit with 1 if replicas still move after this time.
+    /// Exit with 1 if that takes longer.
     #[arg(long, value_parser = parse_duration, default_value = converge::TIMEOUT, requires = "wait")]
     timeout: Duration,
     #[command(subcommand)]
@@ -102,7 +102,9 @@ pub(in crate::ctl) async fn run(
         }
     };
     if args.wait {
-        now = converge::until(client, now, args.timeout, |now| now.settled).await?;
+        // The catalog alone is settled without a quorum too, and so is a founder that still waits for the others.
+        let is_done = |now: &Membership| now.settled && converge::leaderless(now) == 0;
+        now = converge::until(client, now, args.timeout, is_done).await?;
     }
     Ok(show::placement(&now, form))
 }
