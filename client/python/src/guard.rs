@@ -15,7 +15,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::sync::RwLock;
 use tokio::time::timeout;
-use weir_client::provider::Verdict;
+use weir_client::provider::{self, Verdict};
 use weir_client::{Error, EstimateCause, Extension, Outcome, Receipt, ResponseReceipt};
 
 /// The Rust client's guard, behind `weir_client.Grant`.
@@ -23,7 +23,7 @@ use weir_client::{Error, EstimateCause, Extension, Outcome, Receipt, ResponseRec
 pub(crate) struct Guard {
     held: ProcessLocal<Arc<Held>>,
     released: AtomicBool,
-    /// True if a routed call was released with a success that begins with a refusal.
+    /// True if a routed call has met an error after which it fails over.
     is_refused: AtomicBool,
     #[pyo3(get)]
     charged: BTreeMap<String, u64>,
@@ -78,6 +78,11 @@ impl Guard {
                 }),
             ),
         }
+    }
+
+    fn judge(&self, response: &provider::Response) {
+        let is_refused = self.upstream.is_some() && response.is_refusal();
+        self.is_refused.fetch_or(is_refused, Ordering::Relaxed);
     }
 
     /// Waits for the answer to the release, and has `read` take the call's `part` from it.
@@ -142,11 +147,17 @@ impl Guard {
         self.handle.as_ref().map(ToString::to_string)
     }
 
-    /// True if the response of the release lets the call fail over. Until the node has answered, only a success is judged.
+    /// True if this client, or the node that has answered the release, lets the call fail over.
     #[getter]
     fn fail_over(&self) -> bool {
         let answer = self.held.get().ok().and_then(|it| it.answer.get()?.1);
         answer.is_some_and(|it| it.fail_over) || self.is_refused.load(Ordering::Relaxed)
+    }
+
+    /// Judges an error that only an SDK has found, and so is not in the release.
+    fn note_error(&self, response: &Response) -> PyResult<()> {
+        self.judge(&response.take(true)?);
+        Ok(())
     }
 
     fn is_current(&self) -> PyResult<bool> {
@@ -193,8 +204,7 @@ impl Guard {
             return Ok(());
         }
         let response = response.take(ended)?;
-        let is_refused = self.upstream.is_some() && response.begins_with_refusal();
-        self.is_refused.store(is_refused, Ordering::Relaxed);
+        self.judge(&response);
         self.end(py, |guard| async move {
             let read = guard.settle_response(response, actual).await?;
             Ok((read.receipt, Some(read)))

@@ -24,7 +24,7 @@ from ._quota import Remaining
 from ._reading import is_read, split
 from ._response import Events, Verdict, bytes_of_body, is_of_boto, response_of, status_of, stream_to_follow, tier_of
 from ._trace import AskSpan, current_span
-from ._upstream import blames_upstream, has_other
+from ._upstream import has_other
 from ._use import Use, sendable, use_of, warn
 from ._wait import Way
 from .errors import Unavailable, WeirError
@@ -216,8 +216,6 @@ class BaseGrant:
     _is_reading = False
     _status = 0
     """That of the reported response, if there was one."""
-    _error = ""
-    """The body of the error with which the provider has answered, for `failover`."""
     _entered: Token[BaseGrant | None] | None = None
     _sender: object = None
     """Set once a client of `http.granted_client` has taken the grant for its request."""
@@ -281,13 +279,18 @@ class BaseGrant:
     def _note_error_in_stream(self, error: BaseException) -> None:
         """The cluster has that error from the response. Retries and `failover` learn of it from the SDK's exception."""
         if body := error_body_of(error):
-            self.outcome, self._error = FAILED, body
+            self.outcome = FAILED
             self._status, _ = error_answer_of(error) or (self._status, None)
+            self._note_error(body)
+
+    def _note_error(self, body: str) -> None:
+        # An error without a status of its own is judged by its words alone, as a 400 is.
+        response = _native.Response(max(self._status, 400), [], 0.0)
+        response.feed(bytes_of_body(self._target, body))
+        self._guard.note_error(response)
 
     def _fail(self, error: BaseException) -> None:
         outcome = self._client._classify(error)
-        if outcome == FAILED:
-            self._error = error_body_of(error)
         # Only the response tells a call that the provider has turned down from one that it may have worked on, and an
         # unpaid bill from a rate limit. A caller's `Throttled` or `classify` that says something else wins over it.
         answer = error_answer_of(error)
@@ -302,6 +305,8 @@ class BaseGrant:
             self._give_up(has_timed_out=True)
         else:
             self.release(outcome)
+            if outcome == FAILED:
+                self._note_error(error_body_of(error))
 
     def _give_up(self, *, has_timed_out: bool) -> None:
         """Releases a call without an answer. Its upstream is not to blame if its caller has left."""
@@ -397,9 +402,7 @@ class BaseGrant:
         outcome, upstream, avoid = self.outcome, self.upstream, set(call.avoid or ())
         if outcome is None or upstream is None or not has_other(call, upstream) or len(avoid) + 1 >= SENDS_MAX:
             return None
-        # The node may not have answered yet, and an error that only an SDK has found is not in what it has judged.
-        is_refused = self._guard.fail_over or blames_upstream(self._status, self._error)
-        if not (outcome.kind == "throttled" or outcome.connection_failed or is_refused):
+        if not (outcome.kind == "throttled" or outcome.connection_failed or self._guard.fail_over):
             return None
         left = call.deadline.total_seconds() if isinstance(call.deadline, timedelta) else call.deadline
         if left is not None and self._asked_at is not None:
@@ -471,8 +474,6 @@ class BaseGrant:
         status = status_of(status)
         if self._guard.released or self._end_stream is not None:
             return
-        if status >= 400 and body is not None and self.upstream is not None:
-            self._error = str(bytes(body) if isinstance(body, memoryview) else body)
         used = None if actual is None else use_of(self._client._rust, self._target, actual, self.charged)
         key = stream_to_follow(self._target, body) if is_of_boto(body) and not partial else None
         response = response_of(self._target, status, headers, headers_after)

@@ -6,6 +6,7 @@ import math
 import re
 import socket
 import time
+from ast import literal_eval
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -154,7 +155,15 @@ def error_body_of(error: BaseException) -> str:
         if response.status_code >= 400 and is_read and isinstance(response.text, str) and response.text:
             return response.text
     # The message of an HTTP library has the URL, and with it perhaps a key.
-    return json.dumps({"error": {"message": str(found)}}) if _is_of_sdk(found) else ""
+    return json.dumps({"error": _error_in(str(found))}, default=str) if _is_of_sdk(found) else ""
+
+
+def _error_in(message: str) -> object:
+    """Many SDKs print the provider's error into their message, where it would be removed as a quotation."""
+    for parse in (json.loads, literal_eval):
+        with suppress(Exception):
+            return parse(message[message.index("{") : message.rindex("}") + 1])["error"]
+    return {"message": message}
 
 
 def is_unanswered(error: BaseException) -> bool:

@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from ._call import Call
-from ._common import OWN_CAUSES, OWN_STATUSES, PROXY_TIMEOUTS, UPSTREAMS_MAX
+from ._common import UPSTREAMS_MAX
 from ._limits import FAILED_TASKS_MAX
 
 if TYPE_CHECKING:
@@ -66,13 +66,6 @@ def _note(tasks: OrderedDict[str, tuple[str, ...]], task: str, upstream: str) ->
     if len(tasks) > FAILED_TASKS_MAX:
         with suppress(KeyError):
             tasks.popitem(last=False)
-
-
-def blames_upstream(status: int, error: str) -> bool:
-    """True if an upstream has turned a call down for a cause of its own. `error` is the text of its error, or empty."""
-    text = error.lower()
-    is_own = status >= 500 or status in OWN_STATUSES or any(it in text for it in OWN_CAUSES)
-    return is_own and status not in PROXY_TIMEOUTS
 
 
 def has_other(call: Call, upstream: str | None) -> bool:

@@ -9,7 +9,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::limits::NAME_BYTES_MAX;
 use weir_proto::call::affinity_of;
-use weir_proto::failover::is_refusal;
 
 /// What precedes the upstream in the text of a grant or a handle. Neither has it anywhere else.
 const MARK: &str = ".u";
@@ -114,7 +113,7 @@ impl Guard {
         let mut response = Response::new("POST", status, [("", ""); 0], Duration::ZERO);
         response.feed(body.as_ref());
         response.end();
-        (is_refusal(status, body.as_ref()) || response.begins_with_refusal()).then_some(next)
+        response.is_refusal().then_some(next)
     }
 }
 

@@ -139,12 +139,6 @@ class Body:
             await way.close(self)
         return is_whole
 
-    def error_text(self, library: Any, response: Any) -> str:
-        """What `read_error` has read, decoded. Empty if it is damaged."""
-        with suppress(Exception):
-            return str(library.Response(self._status, headers=response.headers, content=b"".join(self._ahead)).text)
-        return ""
-
     def end_with_block(self, grant: BaseGrant) -> None:
         """Lets the end of the grant's block release it with what has arrived, as for a stream of `Grant.report`."""
         # Not through `self`, which has to be collected once its reader drops it.

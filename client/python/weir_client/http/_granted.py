@@ -64,8 +64,7 @@ class Granted:
         except BaseException:
             await way.close(response)
             raise
-        # These tell engines how long to pause, and `failover` the cause.
+        # This tells engines how long to pause.
         grant.outcome = outcome_of_status(response.status_code, response.headers)
-        grant._error = response.text if body is None else body.error_text(self.library, response)
         # An SDK's retry would be refused, and that refusal would hide this error.
         return final(response)
