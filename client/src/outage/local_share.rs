@@ -27,7 +27,7 @@ mod upstreams;
 use self::followed::Models;
 pub(crate) use self::scoped::LocalSlots;
 use self::scoped::{Occupied, Prices, spelt};
-pub(crate) use self::upstreams::{Candidate, at_upstream};
+pub(crate) use self::upstreams::Candidate;
 use crate::clock::is_due;
 use crate::limits::{LOCAL_TARGETS_MAX, POLICY_REFRESH, POLICY_TRY_MIN};
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,6 +63,8 @@ struct Shares {
     policy_version: Option<u64>,
     /// The target's policy, with those of its scoped limits that are enforced and are no credit.
     policy: Policy,
+    /// The `only` of all scoped limits, by their names.
+    selectors: BTreeMap<String, BTreeMap<String, Names>>,
     prices: Prices,
     limits: Vec<Bucket>,
     /// The provider accounts that have buckets.
@@ -310,6 +312,8 @@ impl LocalShares {
             return;
         };
         policy.tenant_weights.clear();
+        let selector = |it: &ScopedLimit| (it.name.clone(), it.only.clone());
+        shares.selectors = policy.scoped_limits.iter().map(selector).into_tree();
         (policy.scoped_limits)
             .retain(|it| it.enforce != Some(false) && it.calendar() != CalendarUnit::Never);
         let mut limits = buckets_of(read, &policy);

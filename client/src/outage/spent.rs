@@ -16,14 +16,12 @@ mod recent;
 use self::recent::Recent;
 use crate::clock::micros;
 use crate::limits::{HOLD_MAX, SPENT_ACCOUNTS_MAX, SPENT_CALLS_MAX, SPENT_SCOPES_MAX};
-use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::LabelName;
-use weir_admission::lean::Tree as _;
 use weir_proto::convert::admit::is_spent;
 use weir_proto::frame::CallTerms;
 use weir_proto::v1::{AdmitRequest, Deferred, Extent, RejectReason, Rejected};
@@ -84,6 +82,12 @@ impl<'a> Shown<'a> {
             is_full: rejected.reason() == RejectReason::QueueFull,
             is_closed: rejected.reason() == RejectReason::NeverFits,
         })
+    }
+
+    /// True if the limit tells upstreams apart. No answer says at which one it has kept a routed call out, so that call has to be
+    /// noted [at each](at_upstream) where it may have.
+    pub fn is_by_upstream(&self) -> bool {
+        self.extent.only == LabelName::PROVIDER || self.extent.each == LabelName::PROVIDER
     }
 
     fn is_spent(&self) -> bool {
@@ -189,38 +193,29 @@ impl<T: CallTerms> Subject<'_, T> {
             Of::Tenant => terms.tenant(),
             Of::AllTenants => "",
         };
+        let label = |name: &str| terms.labels().find(|it| it.0 == name).map_or("", |it| it.1);
         let each = match extent.each.as_str() {
-            LabelName::TENANT => Cow::Borrowed(""),
-            name => label_of(terms, name),
+            LabelName::TENANT => "",
+            name => label(name),
         };
         let only = match extent.only.as_str() {
-            LabelName::PRIORITY => Cow::Borrowed(terms.priority()),
-            name => label_of(terms, name),
+            LabelName::PRIORITY => terms.priority(),
+            name => label(name),
         };
         digest((terms.target(), limit, tenant, each, only))
     }
 }
 
-/// The value by which a limit tells a call from others.
-///
-/// No answer says at which upstream a routed call is kept out. So its `provider` is known only if it has one left to go to.
-/// Otherwise it shares its holds with the calls that have the same choice, for the same model and priority.
-fn label_of<'a>(terms: &'a impl CallTerms, name: &str) -> Cow<'a, str> {
-    let label = |name: &str| terms.labels().find(|it| it.0 == name).map_or("", |it| it.1);
-    let Some((listed, avoid, _)) = terms.routing().filter(|_| name == LabelName::PROVIDER) else {
-        return Cow::Borrowed(label(name));
+/// A routed call as one that names this upstream as its `provider`, which is how limits count it.
+pub fn at_upstream(call: &AdmitRequest, upstream: &str) -> AdmitRequest {
+    let mut call = AdmitRequest {
+        upstreams: Vec::new(),
+        avoid: Vec::new(),
+        affinity: 0,
+        ..call.clone()
     };
-    let unavoided = listed.iter().filter(|it| !avoid.contains(it));
-    let mut open = BTreeSet::of(unavoided.map(String::as_str));
-    if open.is_empty() {
-        open.extend(listed.iter().map(String::as_str));
-    }
-    let mut parts = Vec::from_iter(open);
-    if parts.len() > 1 {
-        parts.extend([label(LabelName::MODEL), terms.priority()]);
-    }
-    // No name has a control character.
-    Cow::Owned(parts.join("\n"))
+    (call.labels).insert(LabelName::PROVIDER.to_owned(), upstream.to_owned());
+    call
 }
 
 fn digest(parts: impl Hash) -> u64 {
@@ -235,13 +230,9 @@ impl Spent {
         self.targets.is_empty() && self.calls.by_key.is_empty()
     }
 
-    /// Notes an answer that names a limit of our own.
-    pub fn learn(&mut self, call: Subject<'_, impl CallTerms>, shown: &Shown<'_>, now: Instant) {
-        self.learn_for(None, call, shown, now);
-    }
-
-    /// Like [`Spent::learn`]. What a `holder` is told has only a share of the memory, and beyond that displaces only its own.
-    pub fn learn_for(
+    /// Notes an answer that names a limit of our own. What a `holder` is told has only a share of the memory, and beyond that
+    /// displaces only its own.
+    pub fn learn(
         &mut self,
         holder: Option<&str>,
         call: Subject<'_, impl CallTerms>,

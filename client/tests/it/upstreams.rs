@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use weir_client::wire::admit_response::Decision;
-use weir_client::wire::{CallOutcome, Deferred, Extent, Policy, ProviderLimit, Upstream};
+use weir_client::wire::{
+    CallOutcome, Deferred, Extent, Names, Policy, ProviderLimit, ScopedLimit, Upstream,
+};
 use weir_client::{Answer, Call, Client, Error, Grant, Handle, Mode, Options, Outcome};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -40,9 +42,16 @@ async fn start(options: impl FnOnce(Options) -> Options) -> (Fake, Client) {
     upstreams.extend(["spare", "other model", "not listed"].map(|it| upstream(it, 1_000)));
     upstreams[2].spill_after_us = 1_000;
     upstreams[3].models = vec!["small*".into()];
+    let names = vec!["east".into()];
+    let budget = ScopedLimit {
+        name: "budget".into(),
+        only: [("provider".into(), Names { names })].into(),
+        ..ScopedLimit::default()
+    };
     let policy = Policy {
         provider: Some("any".into()),
         upstreams,
+        scoped_limits: vec![budget],
         ..Policy::default()
     };
     fake.client().put_target("llm", policy, None).await.unwrap();
@@ -182,7 +191,27 @@ async fn the_local_mode_has_its_share_of_each_upstream() {
 
 #[tokio::test(start_paused = true)]
 async fn a_budget_for_one_upstream_keeps_calls_only_from_there() {
-    let (fake, client) = start(|it| it).await;
+    let (fake, client) = defer_by_budget(Mode::Open, call().upstreams(["east"])).await;
+    keeps_calls_from_east(&fake, &client).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_policy_tells_at_which_upstream_a_budget_has_deferred_a_call() {
+    let (fake, client) = defer_by_budget(Mode::Open, call()).await;
+    keeps_calls_from_east(&fake, &client).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_closed_mode_names_the_budget_of_an_upstream_too() {
+    let (fake, client) = defer_by_budget(Mode::Closed, call()).await;
+    fake.world().no_quorum = true;
+    let pinned = call().upstreams(["east"]).deadline(SECOND * 60);
+    let error = client.admit_wait(&pinned).await.unwrap_err();
+    assert!(matches!(error, Error::Rejected(it) if it.limit == "budget"));
+}
+
+async fn defer_by_budget(mode: Mode, call: Call) -> (Fake, Client) {
+    let (fake, client) = start(|it| it.mode(mode)).await;
     let extent = Extent {
         only: "provider".into(),
         room_in_us: Some(3_600_000_000),
@@ -195,12 +224,18 @@ async fn a_budget_for_one_upstream_keeps_calls_only_from_there() {
         own_limit: Some(extent),
         ..Deferred::default()
     }))]);
-    let pinned = || call().upstreams(["east"]);
-    let deferred = client.try_admit(&pinned(), None).await.unwrap();
+    let deferred = client.try_admit(&call, None).await.unwrap();
     assert!(matches!(deferred, Answer::Deferred(_)));
+    (fake, client)
+}
+
+async fn keeps_calls_from_east(fake: &Fake, client: &Client) {
     fake.world().no_quorum = true;
-    assert_eq!(names(&spread(&client, 50, |_| call()).await), ["west"]);
-    for held in [pinned(), call().upstreams(["east", "unknown"])] {
+    assert_eq!(names(&spread(client, 50, |_| call()).await), ["west"]);
+    for held in [
+        call().upstreams(["east"]),
+        call().upstreams(["east", "unknown"]),
+    ] {
         let answer = client.try_admit(&held, None).await.unwrap();
         assert!(matches!(answer, Answer::Deferred(it) if it.limit == "budget"));
     }
@@ -222,10 +257,25 @@ async fn all_tries_of_a_call_share_its_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn words_that_an_error_repeats_of_the_request_blame_no_upstream() {
+    let (_fake, client) = start(|it| it).await;
+    let guard = client.admit_wait(&call()).await.unwrap();
+    for (error, goes_on) in [
+        (r#""message":"Invalid value","input":"My API key?""#, false),
+        (r#""message":"Invalid value: 'My API key?'""#, false),
+        (r#""message":"The account 'acme' has been disabled.""#, true),
+    ] {
+        let next = guard.failover_after(&call(), 400, format!(r#"{{"error":{{{error}}}}}"#));
+        assert_eq!(next.is_some(), goes_on, "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_success_that_begins_with_an_error_fails_over() {
     let (_fake, client) = start(|it| it).await;
     let guard = client.admit_wait(&call()).await.unwrap();
-    let event = |kind: &str| format!("event: error\ndata: {{\"error\":{{\"type\":\"{kind}\"}}}}\n\n");
+    let event =
+        |kind: &str| format!("event: error\ndata: {{\"error\":{{\"type\":\"{kind}\"}}}}\n\n");
     let word = "data: {\"choices\":[{\"delta\":{\"content\":\"overloaded\"}}]}\n\n";
     for (body, goes_on) in [
         (event("overloaded_error"), true),

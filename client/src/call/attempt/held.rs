@@ -6,8 +6,8 @@ use crate::call::answer::{Deferral, Origin, Rejection};
 use crate::call::ticket::HeldUntil;
 use crate::limits::{HELD_RETRY_MAX, HELD_RETRY_MIN};
 use crate::lock::lock;
-use crate::outage::local_share::{Candidate, at_upstream};
-use crate::outage::spent::{Hold, Shown, Subject};
+use crate::outage::local_share::Candidate;
+use crate::outage::spent::{Hold, Shown, Subject, at_upstream};
 use crate::routing::shard_table::ShardKey;
 use std::sync::atomic::Ordering;
 use tokio::time::Instant;
@@ -37,13 +37,20 @@ impl AttemptDriver {
             (Some(shown), _) if shown.extent.credit && spent.is_overtaken(call, asked_at) => {
                 spent.answered(call)
             }
-            (Some(shown), _) => spent.learn(call, &shown, Instant::now()),
+            (Some(shown), _) if self.call.is_routed() && shown.is_by_upstream() => {
+                let (target, ask, id) = (&self.call.target, self.call.ask(), call.id);
+                for terms in &lock(&shared.shares).counted_by(shown.limit, target, &ask) {
+                    spent.learn(None, Subject { terms, id }, &shown, Instant::now());
+                }
+            }
+            (Some(shown), _) => spent.learn(None, call, &shown, Instant::now()),
             // A grant that may only repeat or replace an earlier one shows nothing about the room for other calls.
             (None, Decision::Admitted(it)) if !self.state.is_in_doubt() => {
                 let charged =
                     |name: &str| it.charged.get().get(name).is_some_and(|units| *units > 0);
-                spent.admitted(call, asked_at, charged);
-                if !it.upstream.is_empty() {
+                if it.upstream.is_empty() {
+                    spent.admitted(call, asked_at, charged);
+                } else {
                     let (terms, id) = (&at_upstream(&self.call.ask(), &it.upstream), call.id);
                     spent.admitted(Subject { terms, id }, asked_at, charged);
                 }

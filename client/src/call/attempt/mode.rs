@@ -35,13 +35,13 @@ impl AttemptDriver {
         if let Some(answer) = self.answer_if_held(shard) {
             return Ok(answer);
         }
-        if shared.options.mode == Mode::Closed {
-            return Err(self.refuse("the mode is closed"));
-        }
         let (target, random) = (&self.call.target, || shared.rng.next_id());
         let mut candidates = lock(&shared.shares).candidates(target, self.call.ask(), random);
         if let Some(answer) = self.leave_out_held(shard, &mut candidates) {
             return Ok(answer);
+        }
+        if shared.options.mode == Mode::Closed {
+            return Err(self.refuse("the mode is closed"));
         }
         let Some(first) = candidates.first() else {
             return Err(self.refuse("no upstream of the last known policy is for this call"));

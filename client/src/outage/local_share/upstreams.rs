@@ -5,6 +5,7 @@
 
 use super::scoped::{label, matches, prices_of, selects};
 use super::{LocalShares, Shares};
+use crate::outage::spent::at_upstream;
 use std::collections::BTreeSet;
 use weir_admission::lean::IntoTree as _;
 use weir_admission::{HomeCandidate, LabelName, TargetName, home_among};
@@ -22,18 +23,6 @@ pub(crate) struct Candidate {
     pub(crate) call: AdmitRequest,
     /// Whether it is avoided, and its `spill_after` in microseconds. It is used only if none of a lower rank ever can be.
     pub(crate) rank: (bool, u64),
-}
-
-/// A routed call as one that names this upstream as its `provider`.
-pub(crate) fn at_upstream(call: &AdmitRequest, upstream: &str) -> AdmitRequest {
-    let mut call = AdmitRequest {
-        upstreams: Vec::new(),
-        avoid: Vec::new(),
-        affinity: 0,
-        ..call.clone()
-    };
-    (call.labels).insert(LabelName::PROVIDER.to_owned(), upstream.to_owned());
-    call
 }
 
 impl LocalShares {
@@ -89,6 +78,32 @@ impl LocalShares {
             equals.rotate_left(first);
         }
         all
+    }
+
+    /// A routed call at each upstream where this limit may have kept it out.
+    pub(crate) fn counted_by(
+        &self,
+        limit: &str,
+        target: &TargetName,
+        call: &AdmitRequest,
+    ) -> Vec<AdmitRequest> {
+        let preferred = |known: &LocalShares| {
+            let all = known.candidates(target, call.clone(), || 0);
+            let is_avoided = all.iter().all(|it| it.rank.0);
+            let left = all.into_iter().filter(|it| it.rank.0 == is_avoided);
+            Vec::from_iter(left.map(|it| it.call))
+        };
+        let mut counted = preferred(self);
+        if let Some(shares) = self.targets.get(target)
+            && let Some(only) = shares.selectors.get(limit)
+        {
+            counted.retain(|it| selects(only, it, &shares.policy, HAS_PATTERNS));
+        }
+        if counted.is_empty() {
+            // The policy has changed since it was read.
+            return preferred(&LocalShares::new(0));
+        }
+        counted
     }
 }
 

@@ -45,7 +45,8 @@ impl Rig {
             is_full: place.is_none(),
         };
         let terms = &terms(call);
-        self.spent.learn(Subject { terms, id }, &shown, self.now);
+        self.spent
+            .learn(None, Subject { terms, id }, &shown, self.now);
     }
 
     fn admit(&mut self, call: &str, id: &str) {
@@ -179,7 +180,7 @@ fn a_holder_displaces_only_its_own_holds() {
     for user in 0..=SPENT_ACCOUNTS_MAX {
         let (terms, id) = (&terms(&format!("loud p {user}")), &user.to_string());
         let call = Subject { terms, id };
-        rig.spent.learn_for(Some("loud"), call, &shown, rig.now);
+        rig.spent.learn(Some("loud"), call, &shown, rig.now);
     }
     assert_eq!(rig.spent.calls.by_age.len(), SPENT_CALLS_MAX / 8 + 1);
     assert_eq!(rig.spent.targets["t"].accounts, SPENT_ACCOUNTS_MAX / 8 + 1);

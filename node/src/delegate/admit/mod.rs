@@ -321,7 +321,9 @@ impl<'a> Admitting<'a> {
         self.may_have_grant = matches!(decision, Decision::Admitted(_));
         // A grant that may only repeat or replace an earlier one shows nothing about the room for other calls.
         if !(is_repeated && self.may_have_grant) {
-            outages.learn(holder, &self.terms, &decision, now);
+            outages.learn(holder, &self.terms, &decision, now, |it| {
+                self.counted_by(it)
+            });
         }
         Ok(decision)
     }

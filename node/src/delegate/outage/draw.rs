@@ -161,6 +161,29 @@ impl Admitting<'_> {
             Some(Err(_)) | None => Ok(without_policy(terms)),
         }
     }
+
+    /// The upstreams where this limit may have kept the routed call out, as a client finds them.
+    pub(in crate::delegate) fn counted_by(&self, limit: &str) -> Vec<String> {
+        let preferred = |all: Vec<Candidate>| {
+            let is_avoided = all.iter().all(|it| it.reluctance.is_avoided);
+            let left = (all.into_iter()).filter(|it| it.reluctance.is_avoided == is_avoided);
+            Vec::from_iter(left.map(|it| it.name))
+        };
+        let mut counted = preferred(self.candidates().unwrap_or_default());
+        let selected = self.peek(|state, target, _| {
+            let mut limits = state.policy(target)?.scoped_limits.iter();
+            let (label, names) = limits.find(|it| it.name.as_str() == limit)?.selector()?;
+            (label.as_str() == LabelName::PROVIDER).then(|| names.clone())
+        });
+        if let Some(names) = selected.flatten() {
+            counted.retain(|upstream| names.iter().any(|it| it.matches(upstream)));
+        }
+        if counted.is_empty() {
+            // The replica has not caught up with the policy.
+            return preferred(without_policy(&self.terms));
+        }
+        counted
+    }
 }
 
 /// The candidates of a call whose policy is unknown.

@@ -28,7 +28,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tokio::time::Instant;
 use weir_admission::{Principal, ShardId, TargetName};
-use weir_client::spent::{Shown, Spent, Subject};
+use weir_client::spent::{Shown, Spent, Subject, at_upstream};
 use weir_config::{Config, HttpConfig};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1::{self, admit_response::Decision};
@@ -80,30 +80,41 @@ impl Outages {
         }
     }
 
-    /// Remembers what the decision on an ask says about limits of our own. `holder` is its principal if that is confined.
+    /// Remembers what the decision on an ask says about limits of our own. `holder` is its principal if that is confined. For
+    /// a routed call, `counted_by` tells the upstreams where the limit with a name may have kept it out.
     pub(super) fn learn(
         &self,
         holder: Option<&Principal>,
         terms: &v1::AdmitRequest,
         decision: &Decision,
         asked_at: Instant,
+        counted_by: impl FnOnce(&str) -> Vec<String>,
     ) {
-        let (mut spent, call) = (lock(&self.spent), subject(terms));
         let shown = match decision {
-            Decision::Admitted(_) if spent.is_empty() => return,
+            Decision::Admitted(_) if lock(&self.spent).is_empty() => return,
             Decision::Admitted(it) => {
                 let charged = |name: &str| it.charged.get(name).is_some_and(|units| *units > 0);
-                return spent.admitted(call, asked_at, charged);
+                let routed = (!it.upstream.is_empty()).then(|| at_upstream(terms, &it.upstream));
+                let call = subject(routed.as_ref().unwrap_or(terms));
+                return lock(&self.spent).admitted(call, asked_at, charged);
             }
             Decision::Deferred(it) => Shown::of_deferral(it),
             // A stale rejection is about the ask, and says nothing about the call.
             Decision::Rejected(it) if it.reason() == v1::RejectReason::Stale => return,
             Decision::Rejected(it) => Shown::of_rejection(it),
         };
-        let holder = holder.map(Principal::as_str);
-        match shown {
-            Some(shown) => spent.learn_for(holder, call, &shown, Instant::now()),
-            None => spent.answered(call),
+        let Some(shown) = shown else {
+            return lock(&self.spent).answered(subject(terms));
+        };
+        let learn = |terms: &v1::AdmitRequest| {
+            let holder = holder.map(Principal::as_str);
+            lock(&self.spent).learn(holder, subject(terms), &shown, Instant::now());
+        };
+        if terms.upstreams.is_empty() || !shown.is_by_upstream() {
+            return learn(terms);
+        }
+        for upstream in counted_by(shown.limit) {
+            learn(&at_upstream(terms, &upstream));
         }
     }
 }

@@ -14,7 +14,7 @@ use weir_admission::{
     AdjustTenant, DimensionName, LabelName, Quota, ScopedKind, State, TargetName, TenantName,
     Transfer,
 };
-use weir_client::spent::Hold;
+use weir_client::spent::{Hold, at_upstream};
 use weir_config::OutageMode;
 use weir_proto::error::WireError;
 use weir_proto::v1;
@@ -60,9 +60,7 @@ impl Admitting<'_> {
         }
         let mut holds = Vec::new();
         for candidate in &mut candidates {
-            let mut terms = self.terms.clone();
-            (terms.labels).insert(LabelName::PROVIDER.into(), candidate.name.clone());
-            let hold = self.hold(&terms, now);
+            let hold = self.hold(&at_upstream(&self.terms, &candidate.name), now);
             candidate.is_held = hold.is_some();
             holds.extend(hold);
         }
@@ -187,7 +185,10 @@ impl Admitting<'_> {
     }
 
     /// Reads this node's replica, with the call's target and its tenant as the rules know it. `None` without a replica.
-    fn peek<T>(&self, read: impl FnOnce(&State, &TargetName, &TenantName) -> T) -> Option<T> {
+    pub(super) fn peek<T>(
+        &self,
+        read: impl FnOnce(&State, &TargetName, &TenantName) -> T,
+    ) -> Option<T> {
         let target = TargetName::new(&self.terms.target).ok()?;
         let named = TenantName::new(&self.terms.tenant).ok()?;
         let replica = self.delegate.shards.replica(self.watch.shard)?;

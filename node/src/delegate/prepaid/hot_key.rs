@@ -243,7 +243,7 @@ impl Worker {
         if let Ok(Some(admitted @ Decision::Admitted(_))) = &decided {
             self.delegate
                 .outages
-                .learn(None, request, admitted, asked_at);
+                .learn(None, request, admitted, asked_at, |_| Vec::new());
         }
         let admitted = self.usable(admitted_in(decided)?)?;
         if let Some(rules) = &admitted.usage_rules {
