@@ -176,20 +176,10 @@ impl<W> GrantCache<W> {
     /// Ends a call. After a 429, or a response that is an error, this returns a step to send at once. If the cluster reads
     /// a refusal in a response that did not look like one, call [`GrantCache::throttled`].
     ///
+    /// It also returns what the call is billed for. That is `None` if its grant has no biller, and may be if it has neither a
+    /// price nor ignored names.
+    ///
     /// Most ends need no time, so they do not call `now`.
-    #[must_use = "the step has to be sent"]
-    #[inline]
-    pub fn end(
-        &mut self,
-        permit: Permit,
-        end: End,
-        now: impl FnOnce() -> Micros,
-    ) -> Option<ReleaseRequest> {
-        self.end_with_bill(permit, end, now).0
-    }
-
-    /// Like [`GrantCache::end`], and also returns what the call is billed for. That is `None` if its grant has no biller, and
-    /// may be if it has neither a price nor ignored names.
     #[must_use = "the step has to be sent"]
     #[inline]
     pub fn end_with_bill(

@@ -37,7 +37,7 @@ pub struct Granted {
     pub biller: Option<Arc<Biller>>,
 }
 
-/// A call that has started on a prepaid grant. Give it back with [`GrantCache::end`](super::GrantCache::end).
+/// A call that has started on a prepaid grant. Give it back with [`super::GrantCache::end_with_bill`].
 #[derive(Debug)]
 #[must_use = "its grant lives until it is ended"]
 pub struct Permit {

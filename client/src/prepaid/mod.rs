@@ -4,7 +4,7 @@
 //! `GrantCache` for each of them. All other calls ask singly.
 //!
 //! ```text
-//! call --> Table::find --> GrantCache::start --+--> Permit --> GrantCache::end
+//! call --> Table::find --> GrantCache::start --+--> Permit --> GrantCache::end_with_bill
 //!                                              +--> Miss: ask singly, wait in the cache, or be its first ask
 //!
 //! GrantCache::poll --> Action: send an ask, cancel one, send a step, or answer a waiter

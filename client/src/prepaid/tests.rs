@@ -163,7 +163,7 @@ impl World {
             used: Used::new(&self.key, used.map(|it| ("tokens", it))),
             ..outcome.into()
         };
-        let step = self.cache.end(permit, end, || self.now);
+        let (step, _) = self.cache.end_with_bill(permit, end, || self.now);
         assert_eq!(step.is_some(), is_throttled);
         if let Some(step) = step {
             assert_eq!(step.outcome(), v1::CallOutcome::Throttled);

@@ -129,7 +129,9 @@ impl Admitting<'_> {
         };
         let grant = state.cache.grant_of(&permit);
         let number = if self.is_never_released {
-            let _no_step = state.cache.end(permit, Outcome::Ok.into(), || now);
+            let _no_step = state
+                .cache
+                .end_with_bill(permit, Outcome::Ok.into(), || now);
             None
         } else {
             let hot_key = hot_key.clone();
