@@ -39,6 +39,10 @@ async def exchange(address: str, path: str, body: Json | None = None) -> Json:
 
 async def is_released(node: str, release: Json) -> bool:
     status = (await exchange(node, "/v1/release", release))["status"]
+    if status == 400:
+        # The node leaves the grant open for the corrected release. This caller knows no better use than its estimate.
+        release.pop("actual", None)
+        status = (await exchange(node, "/v1/release", release))["status"]
     return isinstance(status, str) or status < 500
 
 

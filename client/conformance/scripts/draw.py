@@ -31,7 +31,7 @@ def draw(seed: int) -> Round:
     chance, mode = Random(seed), MODES[seed % 4]
     plots = [_sequence] * 27 + [_contest] * 4 + [_crowd] * 2 + [_restored]
     plots += {"open": [_draws] * 6, "local": [_share] * 6, "closed": [_sequence] * 6}[mode]
-    plots += [_denied] * 3 + [_exchanges] * 8 + [_odd] * 2
+    plots += [_denied] * 3 + [_exchanges] * 8 + [_odd] * 2 + [_spent_upstream, _echoes]
     scripts = [plot(chance, number, is_local=mode == "local") for number, plot in enumerate(plots)]
     is_long = seed % 4 == 0
     return Round(
@@ -177,6 +177,27 @@ def _restored(chance: Random, number: int, *, is_local: bool) -> Script:
     """Our own limit is used up because the cluster comes from a backup."""
     script = _blank(number, "admit", policies.for_restore(chance))
     return replace(script, is_restored=True, calls=(_plain(), _in_outage(_plain(), is_local=is_local)))
+
+
+def _spent_upstream(chance: Random, number: int, *, is_local: bool) -> Script:
+    """A call with a choice is rejected by the limit of one upstream. The outage shows where the client holds others."""
+    script = replace(_blank(number, "admit", policies.for_spent_upstream(chance, UPSTREAMS)), upstreams=UPSTREAMS)
+    east, west, north = UPSTREAMS
+    # Clients read the policy after the first answer, and need it for the second.
+    rejected = replace(_plain("writer", upstreams=[east, west]), ask_faults=("slow_answer",))
+    later = [_in_outage(_plain(upstreams=it), is_local=is_local) for it in ([east], [east, west], [east, north])]
+    return replace(script, calls=(_plain(upstreams=[east]), rejected, *later))
+
+
+def _echoes(chance: Random, number: int, *, is_local: bool) -> Script:
+    """Bad requests whose errors repeat a prompt with the words of an upstream's own errors."""
+    policy = policies.drawn(chance, "route", UPSTREAMS[:2], "openai", is_tight=False, is_local=is_local)
+    script = replace(_blank(number, "route", policy), upstreams=UPSTREAMS[:2])
+    errors = [{"message": "Invalid value", "input": shapes.PROMPT}, {"message": f"Invalid value: '{shapes.PROMPT}'"}]
+    calls = [
+        (_call(chance, script, fails=False), Response(body=json.dumps({"error": it}), status=400)) for it in errors
+    ]
+    return replace(script, calls=tuple(replace(call, replies=(error, *call.replies)) for call, error in calls))
 
 
 def _draws(chance: Random, number: int, *, is_local: bool) -> Script:

@@ -136,5 +136,14 @@ def for_share(chance: Random, upstreams: tuple[str, ...]) -> str:
     return text + _tables(limits[: chance.randint(1, 2)])
 
 
+def for_spent_upstream(chance: Random, upstreams: tuple[str, ...]) -> str:
+    """The first upstream takes one call, and the second serves only `chat`."""
+    keys = ["", ', models = ["chat"], spill_after = "10m"', ', spill_after = "20m"']
+    tables = [f'  {{ name = "{name}@@", profile = "openai"{it} }},\n' for name, it in zip(upstreams, keys, strict=True)]
+    whose = chance.choice([SPENT_SOON, f'each = "tenant", {SPENT_SOON}', f'each = "tenant", queue_max = 0, {CREDIT}'])
+    limit = f'name = "told", dimension = "requests", cap = 1, only = {{ provider = "{upstreams[0]}@@" }}, {whose}'
+    return HEAD + f"upstream = [\n{''.join(tables)}]\n" + _tables([limit])
+
+
 def for_restore(chance: Random) -> str:
     return HEAD + _tables([chance.choice(OWN_LIMITS[:3])])

@@ -82,6 +82,10 @@ def _is_retried_by_gateway(case: Case) -> bool:
     return bool(case.script.dead or (failures and not is_alike) or case.has_reply(lambda it: "event: error" in str(it)))
 
 
+def _may_not_be_told(script: Script) -> bool:
+    return "only = { provider" in script.policy and 'name = "told"' not in script.policy
+
+
 def _is_invalid_in_outage(case: Case) -> bool:
     return any(it.in_outage and case.facts.get(f"call {n}/told/error") == "invalid" for n, it in case.calls.items())
 
@@ -155,6 +159,13 @@ RULES = (
         "ask|release|report|unsent report|early",
     ),
     Rule(
+        "delegate_has_become_the_leader",
+        "Its callers' releases then pass no proxy, so none is refused as malformed, and their use is booked.",
+        (DELEGATE,),
+        "books",
+        lambda it: any(f"call {number}/release escapes its refusal" in it.facts for number in it.calls),
+    ),
+    Rule(
         "delegate_has_the_policy",
         "A node's replica tells it even in an outage that a call has no price or no upstream. A client cannot be sure.",
         (DELEGATE,),
@@ -166,7 +177,7 @@ RULES = (
         "A node's replica shows that our own limit for an upstream has no room. A client knows only what it was told.",
         (DELEGATE,),
         "told|request|books",
-        lambda it: "only = { provider" in it.script.policy and any(call.in_outage for call in it.calls.values()),
+        lambda it: _may_not_be_told(it.script) and any(call.in_outage for call in it.calls.values()),
     ),
     Rule(
         "delegate_ends_a_long_poll",
@@ -221,6 +232,13 @@ RULES = (
         ("python",),
         "release|report|books/(used|ledger)",
         _has_webhook,
+    ),
+    Rule(
+        "python_has_refunded_earlier",
+        "Such a refund leaves more of a limit for the calls that follow.",
+        ("python",),
+        "told/remaining",
+        lambda it: any("webhook" in call.command for call in it.script.calls[: max(it.calls) - 1]),
     ),
     Rule(
         "any_network_error_is_a_missing_answer",

@@ -45,8 +45,9 @@ HEADERS = (
     "set-cookie: session=secret\r\nopenai-organization: acme\r\n",
     f"x-ratelimit-note: {'n' * 600}\r\n",
 )
-# What errors repeat of a request, which a client has to keep from the cluster.
-ECHOES = (f"Incorrect key {ODD_NAMES[0]}", "Invalid value: 'the prompt' in `input`", "Bearer abc is wrong", "語" * 2000)
+# What errors repeat of a request, which a client has to keep from the cluster, and must not take for a cause.
+PROMPT = "Is my API key overloaded?"
+ECHOES = (f"Incorrect key {ODD_NAMES[0]}", f"Invalid value: '{PROMPT}' in `input`", "Bearer abc is wrong", "語" * 2000)
 
 
 def path(chance: Random) -> str:
@@ -72,9 +73,9 @@ def reworded(chance: Random, reply: Response, *, with_headers: bool) -> Response
     """The same reply with other line ends, comments that keep a stream alive, a longer error, or further headers."""
     body, echo = reply.body, chance.choice(ECHOES)
     if reply.status >= 400 and chance.random() < 0.3:
-        # An echo before the cause can take that out of the redacted text, by which nodes, TypeScript and Go judge a
-        # failover. Rust and Python search the whole body.
-        body = re.sub('"message":"[^"]*', lambda it: f'"input":"the prompt",{it[0]} {echo}', body)
+        # An echo before the cause can take that out of the redacted text, by which a failover is judged.
+        message = chance.choice([rf"\1 {echo}", rf"{echo} \1"])
+        body = re.sub('"message":"([^"]*)', f'"input":"{PROMPT}","message":"{message}', body)
         body = body.replace("</html>", f" {echo}</html>")
     elif reply.content_type.startswith("text/event-stream"):
         body = chance.choice([body, body, body.replace("\n", "\r\n"), body.replace("\n\n", "\n\n: ping\n\n")])

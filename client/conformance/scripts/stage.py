@@ -372,6 +372,7 @@ class Stage(Play):
         lane = self._wire.collect(script.target, "release")
         lane.let_go()
         self._note_each(script, f"call {begun.number}/release", list(lane.seen.values()))
+        self._note(script, f"call {begun.number}/release escapes its refusal", "MALFORMED" in lane.faults)
 
     async def _target(self, script: Script) -> Json:
         target: Json = (await self._cluster.read(f"/v1/target?target={script.target}"))["target"]

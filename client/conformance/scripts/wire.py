@@ -164,7 +164,9 @@ class Wire(Decisions):
             return
         lane = Lane()
         if not self._readable and (found := TARGET.search(operation.content)):
-            lane = self.lanes[found[0].decode(), "ask" if operation.kind == "ask" else "release"]
+            # Only asks and reports name a priority. A report must not take the refusal that is meant for a release.
+            has_priority = operation.kind == "ask" or b"interactive" in operation.content
+            lane = self.lanes[found[0].decode(), "ask" if has_priority else "release"]
         for kind, message in _messages(operation.content) if self._readable and operation.kind != "dry_run" else ():
             target = message.pop("target", "")
             key = tuple(message.pop(it, None) for it in ("id", "attempt", "grant"))
