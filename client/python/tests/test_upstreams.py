@@ -134,12 +134,18 @@ def test_the_manuals_loop_fails_over_after_an_upstreams_own_errors(weir: Cluster
         follow_the_manual(client, "unknown", 500, "")
 
 
-def test_the_node_can_name_a_cause_that_the_client_does_not_know(
-    weir: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_words_that_an_error_repeats_of_the_request_blame_no_upstream(weir: Cluster) -> None:
     call, client = Call(weir.routed_target(), cost=ONE, upstreams=BOTH), patient(weir)
-    monkeypatch.setattr("weir_client._upstream.OWN_CAUSES", ())
-    for message, goes_on in {"No messages": False, "Invalid model": True}.items():
+    request: Any = httpx.Request("POST", "http://127.0.0.1")
+    for message, goes_on in {"Invalid value: 'Invalid model'": False, "Invalid model": True}.items():
+        with pytest.raises(openai.APIError), client.admit(call) as grant:
+            raise openai.APIError(f"Error: { ({'error': {'message': message}}) }", request, body=None)
+        assert (grant.failover(call) is not None) == goes_on
+    for message, goes_on in {
+        "No messages": False,
+        "Invalid value: 'Invalid model'": False,
+        "Invalid model": True,
+    }.items():
         with client.admit(call) as grant:
             grant.report(400, body={"error": {"message": message}})
         assert (grant.verdict().kind, grant.failover(call) is not None) == ("failed", goes_on)
