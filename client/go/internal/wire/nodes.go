@@ -63,7 +63,6 @@ const (
 // Reply is the result of one request. Problem is set for Declined and Busy, and Err for all but Answered.
 type Reply struct {
 	Outcome Outcome
-	Node    int
 	Status  int // of the response, or 0 without one
 	Problem *Problem
 	Err     error
@@ -204,7 +203,7 @@ func (n *Nodes) Send(ctx context.Context, tried *Tried, request Request) Reply {
 // SendTo sends a request to one node.
 func (n *Nodes) SendTo(ctx context.Context, node int, request Request) Reply {
 	reply := n.await(ctx, node, request)
-	if reply.Node = node; reply.Err != nil {
+	if reply.Err != nil {
 		// Callers would take a context's error, which a dial's timeout matches too, for that of their own deadline.
 		if errors.Is(reply.Err, context.DeadlineExceeded) {
 			reply.Err = errors.New(reply.Err.Error())
