@@ -123,9 +123,8 @@ func (c Call) checked(ticket Ticket) (wire.Call, place, error) {
 	p.ID = cmp.Or(c.ID, p.ID, rand.Text())
 	call := wire.Call{
 		Attempt:  wire.Attempt{Target: c.Target, Tenant: cmp.Or(c.Tenant, "default"), ID: p.ID, Attempt: rand.Text()},
-		Priority: c.Priority, Labels: maps.Clone(c.Labels), Cost: Units{}, CostMax: maps.Clone(c.CostMax),
+		Priority: c.Priority, Labels: maps.Clone(c.Labels), Cost: maps.Clone(c.Cost), CostMax: maps.Clone(c.CostMax),
 	}
-	maps.Copy(call.Cost, c.Cost)
 	return call, p, cmp.Or(err,
 		checkName("target", call.Target), checkName("tenant", call.Tenant), checkName("id", call.ID),
 		checkName("priority", cmp.Or(c.Priority, "none")), checkLabels(c.Labels),

@@ -179,13 +179,8 @@ func (c *choices) close() {
 
 // mayGoOn reports whether a choice may still bring output. That is never so in a format without choices.
 func (c *choices) mayGoOn() bool {
-	for _, hasStopped := range c.seen {
-		if !hasStopped {
-			return true
-		}
-	}
 	count := int64(len(c.seen))
-	return count > choicesMax || (count > 0 && count < c.expected)
+	return count > choicesMax || (count > 0 && count < c.expected) || slices.Contains(slices.Collect(maps.Values(c.seen)), false)
 }
 
 // paidTools have a fee. The type of a call's item is the name with "_call".
