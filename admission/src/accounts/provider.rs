@@ -68,6 +68,15 @@ impl Accounts {
         Some(bounds.lower)
     }
 
+    /// The present cap of the provider account that a grant is charged to, in the dimension at `index`; `None` without one.
+    pub(crate) fn cap_at_provider(&self, debits: &Debits, index: usize) -> Option<u64> {
+        Some(
+            self.providers
+                .of_debit(debits.provider?)?
+                .present_cap(index),
+        )
+    }
+
     /// The name of the provider's limit or pause that causes this `wait`, for the answer to the deferred call. `None`
     /// if the wait is not for a provider account.
     pub(crate) fn obstacle_name(&self, now: Time, wait: &AccountWait) -> Option<LimitName> {

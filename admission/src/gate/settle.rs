@@ -6,16 +6,17 @@ use crate::calls::{AskId, Cancelled};
 use crate::estimate::{Counted, Recount, Weights};
 use crate::grants::{Grant, NotOwned};
 use crate::invariant::Certain;
-use crate::limits::HOLD_MAX_DEFAULT;
-use crate::meters::Dimensions;
+use crate::limits::{HOLD_MAX_DEFAULT, HUGE_PROMPT_PART};
+use crate::meters::{Dimensions, Passing};
 use crate::queue::ticket::{Presence, Ticket};
 use crate::queue::{Ending, Event, Member};
 use crate::types::owner::Owner;
 use crate::types::time::Time;
 use crate::types::units::{Known, Units, at};
 use crate::{
-    Amounts, Billing, Booked, CallOutcome, CancelOutcome, EnforcedBy, EstimateCause, ExtendOutcome,
-    GrantId, KnownEnd, Micros, Refusal, ReleaseOutcome, Released, Response, ScopedLimit,
+    Amounts, Billing, Booked, CallOutcome, CancelOutcome, DimensionName, EnforcedBy, EstimateCause,
+    ExtendOutcome, GrantId, KnownEnd, Micros, Refusal, ReleaseOutcome, Released, Response,
+    ScopedLimit,
 };
 
 /// How a granted call ended, with its names resolved.
@@ -141,6 +142,7 @@ impl Target {
     ) -> Option<Booked> {
         let ceiling = self.ceiling_of(now, grant, &end);
         let kept = self.kept_by_provider(grant, &end);
+        let is_huge = self.has_huge_prompt(grant, end.known);
         let believed = ceiling.map(|it| it.believed(&self.dimensions, grant, &end));
         self.follow_response(
             now,
@@ -162,7 +164,7 @@ impl Target {
         let billed = self.book_release(now, id, grant, &end, actual);
         let price = billed.booked.map(|it| self.as_answered(it));
         if end.outcome == CallOutcome::Ok && !is_partial {
-            self.learn_use(now, grant, &end, (billed.booked, ceiling));
+            self.learn_use(now, grant, &end, (billed.booked, ceiling, is_huge));
         }
         let Some(mut used) = self.used(grant, known, end.outcome) else {
             self.refund(now, grant, Ending::Over, journal);
@@ -199,14 +201,36 @@ impl Target {
         price
     }
 
-    /// Lets the estimates learn from a call that was served, and whose response was whole. A use above its `ceiling`
-    /// teaches only those of its own tenant.
+    /// True if a call's `known` input is huge for a cap that it shares with other tenants. Its excess over its lower bound is then
+    /// huge too, and in the estimates of all tenants would make their small calls look too large for the rest of that cap.
+    fn has_huge_prompt(&self, grant: &Grant, known: &Known) -> bool {
+        let has_several_tenants = self.fair_queue.tenant_count() > 1;
+        if Passing::of(self.rules, self.policies.settings(), has_several_tenants)
+            != Passing::PausesWithRoom
+        {
+            return false;
+        }
+        let dimensions = [DimensionName::INPUT_TOKENS, DimensionName::TOKENS];
+        let [input, sum] = dimensions.map(|it| self.dimensions.named(it));
+        let prompt = input.and_then(|it| *known.get(it)?).unwrap_or(0);
+        input.into_iter().chain(sum).any(|index| {
+            let debits = grant.debits.as_deref();
+            let found = debits.and_then(|it| self.accounts.cap_at_provider(it, index));
+            let cap = found
+                .unwrap_or(u64::MAX)
+                .min(self.meters.largest_fitting(index));
+            prompt > cap / HUGE_PROMPT_PART
+        })
+    }
+
+    /// Lets the estimates learn from a call that was served, and whose response was whole. A use above its `ceiling`, or with a
+    /// prompt that `is_huge`, teaches only those of its own tenant.
     fn learn_use(
         &mut self,
         now: Time,
         grant: &Grant,
         end: &CallEnd<'_>,
-        (price, ceiling): (Option<Booked>, Option<Ceiling>),
+        (price, ceiling, is_huge): (Option<Booked>, Option<Ceiling>, bool),
     ) {
         let reserved = grant.reserved_part(&self.dimensions);
         let uncertain = grant.charge.uncertain.as_deref();
@@ -222,7 +246,7 @@ impl Target {
         });
         let weights = Weights::of(grant.start.at, now, |index| self.meters.period_of(index));
         let used = known.map(|units| units.unwrap_or(0));
-        let teaches_all = Ceiling::bound(ceiling, &used) == used;
+        let teaches_all = !is_huge && Ceiling::bound(ceiling, &used) == used;
         for uncertain in uncertain.into_iter().chain(&reserved) {
             self.fair_queue
                 .learn((grant.queue, teaches_all), uncertain, &known, &weights);

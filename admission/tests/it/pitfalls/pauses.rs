@@ -65,8 +65,8 @@ fn tenants_with_large_and_with_small_calls_get_equal_shares() {
     );
 }
 
-#[test]
-fn a_huge_prompt_is_charged_for_its_upper_bound_whatever_small_ones_have_taught() {
+/// Policies with a cap of 100,000 tokens of input a minute, which is typed in one and followed in the other.
+fn with_input_cap() -> [Policy; 2] {
     let (mut typed, mut followed) = (paced(true), paced(true));
     typed.limits = vec![limit("input_tokens", 100_000, 60 * SECOND)];
     let name = LimitName::new("input").unwrap();
@@ -74,9 +74,32 @@ fn a_huge_prompt_is_charged_for_its_upper_bound_whatever_small_ones_have_taught(
     followed.limits.clear();
     followed.provider_limits = vec![ProviderLimit {
         start_cap: Some(100_000),
-        ..ProviderLimit::new(name, input.clone(), 60 * SECOND)
+        ..ProviderLimit::new(name, input, 60 * SECOND)
     }];
-    for policy in [typed, followed] {
+    [typed, followed]
+}
+
+#[test]
+fn a_huge_prompt_does_not_raise_the_estimates_of_other_tenants() {
+    for policy in with_input_cap() {
+        let charged = [false, true].map(|sends_huge| {
+            let mut world = World::new(policy.clone());
+            let first = prompt(&mut world, "small", 0, (50, 4_000));
+            world.release_with(first.grant.unwrap(), amounts(&[("input_tokens", 90)]));
+            if sends_huge {
+                let huge = prompt(&mut world, "large", 1, (20_000, 40_000));
+                world.release_with(huge.grant.unwrap(), amounts(&[("input_tokens", 40_000)]));
+            }
+            prompt(&mut world, "small", 2, (50, 4_000)).charged
+        });
+        assert_eq!(charged[0], charged[1]);
+    }
+}
+
+#[test]
+fn a_huge_prompt_is_charged_for_its_upper_bound_whatever_small_ones_have_taught() {
+    let input = DimensionName::new("input_tokens").unwrap();
+    for policy in with_input_cap() {
         let mut world = World::new(policy);
         for number in 0..100 {
             let of = ["small", "large"][number % 2];
