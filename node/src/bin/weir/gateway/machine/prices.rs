@@ -16,10 +16,11 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use weir_admission::LabelName;
-use weir_client::Client;
+use weir_client::{Client, Error};
 use weir_gateway::config::{Api, Config, Route};
 use weir_policy::prices::{Options, PriceList, Table};
 use weir_policy::{Budget, priced_label};
+use weir_proto::convert::policy::read_unchecked;
 use weir_proto::v1 as wire;
 use weir_provider::Profiles;
 
@@ -193,7 +194,7 @@ pub(super) async fn put(
             }
         }
         if policy != old {
-            admin.put_target(name, policy, Some(target.version)).await?;
+            put_unless_changed(admin, name, policy, target.version).await?;
         }
     }
     let Some((Fetched { source, .. }, prices)) = fetched.zip(prices) else {
@@ -207,6 +208,24 @@ pub(super) async fn put(
     );
     machine.dir.write(PRICES_FILE, &text)?;
     machine.dir.write(PRICES_SOURCE, &format!("{source}\n"))
+}
+
+/// Replaces this `version` of a target's policy. On a slow machine the put is repeated, and then conflicts with itself.
+async fn put_unless_changed(
+    admin: &Client,
+    name: &str,
+    policy: wire::Policy,
+    version: u64,
+) -> Result<(), Error> {
+    let wanted = read_unchecked(&policy);
+    let put = admin.put_target(name, policy, Some(version)).await;
+    if let Err(Error::Conflict { .. }) = put
+        && let Some(in_force) = admin.get_target(name).await?.policy
+        && read_unchecked(&in_force) == wanted
+    {
+        return Ok(());
+    }
+    put.map(drop)
 }
 
 /// Ends the updates, so that a policy file stays as it was applied.
