@@ -176,15 +176,17 @@ pub const DECODED_STEP_BYTES: usize = 16 * 1024;
 pub const TEXT_BYTES_PER_TOKEN_MAX: u64 = 8;
 /// The same for its upper bound.
 pub const TEXT_BYTES_PER_TOKEN_USUAL: u64 = 4;
-/// The bytes of an inline document's base64 for each token of a call whose caller leaves before the input is counted. A page of a
+/// The bytes of an inline document's base64 for each token, until the provider has counted the input. A page of a
 /// PDF has roughly 64 kB of base64 and 2,000 tokens.
 pub const DOCUMENT_BYTES_PER_TOKEN: u64 = 32;
 /// The most tokens that such a call's documents count for. It is a usual context window, and scans have many bytes for few tokens.
 pub const DOCUMENT_TOKENS_MAX: u64 = 200_000;
 /// An error quotes its request if that has the first so many bytes of the message. No phrase that a profile believes is shorter.
 pub(crate) const QUOTED_BYTES: usize = 16;
-/// The output that a limit with an overdraft reserves for an answer without a maximum. No model of the large providers gives more.
+/// The output that prepaid credit with an overdraft reserves for an answer without a maximum. No model of the large providers gives more.
 pub const MODEL_OUTPUT_TOKENS_MAX: u64 = 128_000;
+/// The same for a limit that resets. Few answers are longer, and a budget of $20 still lets a hundred calls of a usual model run at once.
+pub const LONG_OUTPUT_TOKENS: u64 = 16_384;
 /// How often a gateway tells the nodes of new refusals, so that an operator finds one within ten seconds.
 pub const REPORT_EVERY: Duration = Duration::from_secs(2);
 /// How often it reports although nothing is new, so that its silence means something.

@@ -69,15 +69,22 @@ def test_each_spent_limit_is_402_with_its_name_until_it_is_raised(rig: Rig) -> N
 
 
 def test_a_call_without_a_maximum_may_overdraw_a_budget_only_alone(rig: Rig) -> None:
-    # It reserves 128,000 tokens of output, which cost $1.28.
+    # It reserves 16,384 tokens of output, which cost over $0.16.
     request = call("gateway", "responses")
-    rig.weir.text_of("tenant", "gateway", rig.tenant, "--cap", "budget=$1.27")
+    rig.weir.text_of("tenant", "gateway", rig.tenant, "--cap", "budget=$0.16")
     first, sent = rig.hold(request)
     second = rig.open(request)
     rig.gateway.expect_metric("waiting_calls", 1)
     assert (second.is_silent(), len(rig.mock.received)) == (True, 1)
     sent.finish()
     assert (first.answer().status, second.answer().status) == (200, 200)
+
+
+def test_a_hundred_calls_without_a_maximum_run_at_once_under_the_first_budget(rig: Rig) -> None:
+    held = [rig.hold(call("gateway", "responses")) for _ in range(100)]
+    for caller, sent in held:
+        sent.finish()
+        assert caller.answer().status == 200
 
 
 def test_a_team_alone_gets_all_slots_and_a_key_without_priorities_the_first(rig: Rig) -> None:

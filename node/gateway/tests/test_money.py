@@ -2,6 +2,7 @@
 
 import signal
 import struct
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -86,6 +87,28 @@ def test_a_renamed_model_is_settled_only_at_its_answers_price(rig: Rig, name: st
     assert rig.weir.ledger(own, tenant=tenant) == tuple((100 * INPUT_PRICE + OUTPUT_PRICE) * it for it in times)
 
 
+def test_no_spare_capacity_for_one_tenants_flex_calls_slows_no_other(rig: Rig) -> None:
+    use_target(rig)
+    flex = Request(OWN, dumps({"model": "chat", "messages": [], "service_tier": "flex"}))
+    error = dumps({"error": {"message": "We're currently processing too many requests"}})
+    for _ in range(5):
+        rig.mock.script(Reply([error], 429, JSON | {"retry-after": "60"}))
+        answer = rig.send(flex.plus({"x-weir-tenant": "t-flex", "x-weir-wait-ms": "5000"}))
+        assert (answer.status, answer.body) == (429, error)
+        rig.served(ask().at(OWN).plus({"x-weir-wait-ms": "5000"}))
+
+
+def test_parallel_documents_overdraw_credit_by_one_call_at_most(rig: Rig) -> None:
+    use_target(rig, CREDIT.replace('"$0"', f'"${15_000 * INPUT_PRICE / 1e12:.6f}", overdraft = true'))
+    file = {"type": "file", "file": {"file_data": "data:application/pdf;base64," + "QUJD" * 160_000}}
+    body = dumps({"model": "chat", "max_tokens": 1, "messages": [{"role": "user", "content": [file]}]})
+    answer = dumps({"choices": [{"finish_reason": "stop"}], "usage": {"prompt_tokens": 20_000, "completion_tokens": 1}})
+    rig.mock.script(*[Reply([answer[:1], answer[1:]], gap_s=0.5)] * 4)
+    with ThreadPoolExecutor(4) as callers:
+        statuses = callers.map(lambda _: rig.send(Request(OWN, body)).status, range(4))
+    assert sorted(statuses) == [200, 402, 402, 402]
+
+
 def sound(head: bytes, size: int) -> Request:
     part = b'--b\r\nContent-Disposition: form-data; name="%s"\r\n\r\n%s\r\n'
     body = part % (b"model", b"media") + part % (b"file", head.ljust(size, b"x")) + b"--b--\r\n"
@@ -109,15 +132,26 @@ WAVE = b"RIFF....WAVEfmt " + struct.pack("<IHHII", 16, 1, 1, 16_000, 32_000)
     ids=["characters", "audio tokens", "images", "wave", "compressed"],
 )
 def test_media_without_a_usage_are_estimated_from_the_request(rig: Rig, call: Request, prices: str, usd: float) -> None:
+    assert ledger_after(rig, call, prices, {}) == (0, pytest.approx(usd * 1e12, rel=0.02))
+
+
+def test_a_number_in_a_usage_is_priced_by_its_key(rig: Rig) -> None:
+    call = Request("/own/v1/rerank", dumps({"model": "media", "query": "cats", "documents": ["A cat"]}))
+    answer = {"results": [], "meta": {"billed_units": {"search_units": 3}}}
+    assert ledger_after(rig, call, 'extra = { search_units = "2000" }', answer) == (6_000_000_000, 0)
+
+
+def ledger_after(rig: Rig, call: Request, prices: str, answer: object) -> tuple[int, int]:
+    """What is settled and estimated for one call to the model `media`, which has these prices."""
     priority = 'priority = [{ name = "interactive", weight = 1 }]'
     own, tenant = unique("own"), unique("t")
     rig.weir.apply(target(own, more=f"prices.model.media = {{ {prices} }}\n{priority}"))
     config = routes(rig.mock.port, ({"prefix": "/own/v1", "target": own}, {}))
     rig.gateway = rig.stack.enter_context(gateway(rig.directory / own, rig.weir, config).running())
-    rig.mock.script(Reply([b"{}"], 200, JSON))
+    rig.mock.script(Reply([dumps(answer)], 200, JSON))
     rig.served(call.plus({"x-weir-tenant": tenant}))
     eventually(lambda: any(rig.weir.ledger(own, tenant=tenant)), "a booking", PATIENCE_S, every=0.01)
-    assert rig.weir.ledger(own, tenant=tenant) == (0, pytest.approx(usd * 1e12, rel=0.02))
+    return rig.weir.ledger(own, tenant=tenant)
 
 
 @pytest.mark.parametrize(("limits", "allow", "status"), [(BUDGET, [], 403), (BUDGET, ["unbilled"], 200), ("", [], 200)])

@@ -252,6 +252,7 @@ impl Setting {
             service_tier: &response.service_tier,
             output_bytes: response.output_bytes,
             is_background: response.background,
+            is_flex: response.request.is_some_and(|it| it.flex),
             allows_output,
             verdict: unparsed.stated_verdict(),
         })

@@ -84,6 +84,7 @@ fn what_is_beyond_a_bound_is_left_out() {
         background: true,
         request: Some(v1::SentRequest {
             renamed: true,
+            flex: true,
             characters: u32::MAX,
             images: u32::MAX,
             seconds: u32::MAX,

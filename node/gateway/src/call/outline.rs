@@ -6,7 +6,11 @@
 
 use crate::config::{Api, PolicyUpstreams, Route};
 use crate::keys::Identity;
-use crate::limits::{POLICY_READ_AGAIN_AFTER, POLICY_READ_EVERY, POLICY_READ_WITHIN};
+use crate::limits::{
+    LONG_OUTPUT_TOKENS, MODEL_OUTPUT_TOKENS_MAX, POLICY_READ_AGAIN_AFTER, POLICY_READ_EVERY,
+    POLICY_READ_WITHIN,
+};
+use crate::request::Overdraft;
 use crate::shared::lock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, Weak};
@@ -29,10 +33,8 @@ pub(crate) struct Outline {
     pub(super) has_budget: bool,
     /// True if one of those never resets.
     pub(super) has_credit: bool,
-    /// True if any limit has an overdraft, and so needs each call's true maximum.
-    pub(super) has_overdraft: bool,
-    /// True if that concerns the sum of all tokens, by its dimension or by a price.
-    pub(super) has_overdraft_in_sum: bool,
+    /// `None` unless a limit has an overdraft.
+    pub(super) overdraft: Option<Overdraft>,
     /// The label in the `each` of every limit that has an account for each member of a tenant, by the limit's name.
     members: BTreeMap<String, String>,
     /// The routes that have been compared with these upstreams. A reload makes new routes.
@@ -65,11 +67,7 @@ impl Outline {
             (policy.limits.iter()).any(|it| it.dimension == DimensionName::MICRO_USD);
         Outline {
             has_budget: has_rate_of_money || budgets.clone().next().is_some(),
-            has_overdraft: policy.scoped_limits.iter().any(|it| it.overdraft),
-            has_overdraft_in_sum: policy
-                .scoped_limits
-                .iter()
-                .any(|it| it.overdraft && (it.dimension == DimensionName::TOKENS || is_sum_priced)),
+            overdraft: overdraft_of(policy, is_sum_priced),
             has_credit: budgets.any(|it| it.calendar() == wire::CalendarUnit::Never),
             first_priority: first.map(|it| it.name.clone()).unwrap_or_default(),
             dimensions: Some(named.chain(usual).map(str::to_owned).into_tree()),
@@ -123,8 +121,7 @@ impl Outline {
             && self.upstreams == other.upstreams
             && self.is_free == other.is_free
             && (self.has_budget, self.has_credit) == (other.has_budget, other.has_credit)
-            && self.has_overdraft == other.has_overdraft
-            && self.has_overdraft_in_sum == other.has_overdraft_in_sum
+            && self.overdraft == other.overdraft
             && self.members == other.members
     }
 
@@ -176,6 +173,20 @@ impl Outline {
     pub(crate) fn counts(&self, dimension: &str) -> bool {
         (self.dimensions.as_ref()).is_none_or(|it| it.contains(dimension))
     }
+}
+
+/// What a policy's limits with an overdraft need of each call; `None` if it has none.
+fn overdraft_of(policy: &wire::Policy, is_sum_priced: bool) -> Option<Overdraft> {
+    let mut limits = policy.scoped_limits.iter().filter(|it| it.overdraft);
+    let output_of = |limit: &wire::ScopedLimit| match limit.calendar() == wire::CalendarUnit::Never
+    {
+        true => MODEL_OUTPUT_TOKENS_MAX,
+        false => LONG_OUTPUT_TOKENS,
+    };
+    Some(Overdraft {
+        output_max: limits.clone().map(output_of).max()?,
+        is_in_sum: is_sum_priced || limits.any(|it| it.dimension == DimensionName::TOKENS),
+    })
 }
 
 /// The outline of each route's target.

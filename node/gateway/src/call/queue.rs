@@ -350,11 +350,9 @@ impl Admission<'_> {
     /// The call as one try asks for it.
     fn call(&self, ask: &Ask) -> Call {
         let (call, counts) = (self.call.clone(), |it: &str| self.outline.counts(it));
-        let call = match self.outline.has_overdraft {
-            true => self
-                .prepared
-                .bounded_call(call, &counts, self.outline.has_overdraft_in_sum),
-            false => self.prepared.call(call, &counts),
+        let call = match self.outline.overdraft {
+            Some(overdraft) => self.prepared.bounded_call(call, &counts, overdraft),
+            None => self.prepared.call(call, &counts),
         };
         // Only a budget has reservations that a dead gateway would keep from others for long.
         let call = if self.outline.has_budget {

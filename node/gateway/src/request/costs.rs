@@ -4,8 +4,8 @@ use super::body::Facts;
 use super::endpoint::Work;
 use crate::config::Route;
 use crate::limits::{
-    DOCUMENT_BYTES_PER_TOKEN, DOCUMENT_TOKENS_MAX, MODEL_OUTPUT_TOKENS_MAX,
-    TEXT_BYTES_PER_TOKEN_MAX, TEXT_BYTES_PER_TOKEN_USUAL,
+    DOCUMENT_BYTES_PER_TOKEN, DOCUMENT_TOKENS_MAX, TEXT_BYTES_PER_TOKEN_MAX,
+    TEXT_BYTES_PER_TOKEN_USUAL,
 };
 use http::HeaderMap;
 use memchr::memmem;
@@ -14,6 +14,15 @@ use weir_client::provider::Estimate;
 
 type Costs = [(&'static str, u64, u64); 3];
 
+/// What a limit with an overdraft needs of a call's upper bounds, since it reserves them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Overdraft {
+    /// The tokens that an answer may have if its request names no maximum.
+    pub(crate) output_max: u64,
+    /// True if the limit counts the sum of all tokens, by its dimension or by a price.
+    pub(crate) is_in_sum: bool,
+}
+
 /// The bounds of a call's tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Tokens {
@@ -21,7 +30,7 @@ pub(super) struct Tokens {
     pub(super) input_max: u64,
     pub(super) output_max: u64,
     pub(super) sum_max: u64,
-    /// A guess at the tokens of inline documents. It is not reserved, since a usage nearly always tells the truth.
+    /// A guess at the tokens of inline documents. It is reserved only where a limit needs a call's true maximum.
     pub(super) documents: u64,
 }
 
@@ -73,20 +82,30 @@ impl Tokens {
         })
     }
 
-    /// The bounds of a request that names no maximum, whose output has been guessed. Unless the bound is needed `in_sum` too, that
+    /// The bounds of a request that names no maximum, whose output has been guessed. Unless the `overdraft` counts their sum, that
     /// keeps the guess, since only rates count it.
-    pub(super) fn without_maximum(self, in_sum: bool) -> Tokens {
+    pub(super) fn without_maximum(self, overdraft: Overdraft) -> Tokens {
         let answers = self.output_max / OUTPUT_TOKENS_DEFAULT;
         let output_max = answers
-            .saturating_mul(MODEL_OUTPUT_TOKENS_MAX)
+            .saturating_mul(overdraft.output_max)
             .min(ESTIMATE_TOKENS_MAX);
         Tokens {
             output_max: output_max.max(self.output_max),
-            sum_max: self.sum_max.max(if in_sum {
+            sum_max: self.sum_max.max(if overdraft.is_in_sum {
                 self.input_max + output_max
             } else {
                 0
             }),
+            ..self
+        }
+    }
+
+    /// The bounds with the tokens of the documents.
+    pub(super) fn with_documents(self) -> Tokens {
+        Tokens {
+            input_max: self.input_max + self.documents,
+            sum_max: self.sum_max + self.documents,
+            documents: 0,
             ..self
         }
     }

@@ -27,6 +27,7 @@ mod wishes;
 mod tests;
 
 pub use choice::Routing;
+pub(crate) use costs::Overdraft;
 pub use decode::{decode, is_encoded};
 pub use endpoint::{Endpoint, route_of};
 pub(crate) use headers::remove_hop_by_hop;

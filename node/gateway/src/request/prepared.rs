@@ -2,7 +2,7 @@
 
 use super::body::{self, Context, Edited, Facts};
 use super::choice::{self, Choice, Routing};
-use super::costs::{self, Tokens};
+use super::costs::{self, Overdraft, Tokens};
 use super::endpoint::{self, Endpoint, Work};
 use super::headers::{self, Terms};
 use super::{key_of, media, models, query, wishes_of};
@@ -440,18 +440,18 @@ impl Prepared {
         self.call_with(self.tokens, call, counts)
     }
 
-    /// Like [`Prepared::call`], with an upper bound that holds even if the request names no maximum.
+    /// Like [`Prepared::call`], with an upper bound that holds even if the request names no maximum, or has long documents.
     pub(crate) fn bounded_call(
         &self,
         call: Call,
         counts: &dyn Fn(&str) -> bool,
-        in_sum: bool,
+        overdraft: Overdraft,
     ) -> Call {
         let tokens = match self.facts.output.has_maximum() {
             true => self.tokens,
-            false => self.tokens.map(|it| it.without_maximum(in_sum)),
+            false => self.tokens.map(|it| it.without_maximum(overdraft)),
         };
-        self.call_with(tokens, call, counts)
+        self.call_with(tokens.map(Tokens::with_documents), call, counts)
     }
 
     fn call_with(&self, tokens: Option<Tokens>, call: Call, counts: &dyn Fn(&str) -> bool) -> Call {
@@ -497,11 +497,12 @@ impl Prepared {
         self.tokens.map_or(0, |it| it.input_max + it.documents)
     }
 
-    /// What the cluster needs of the request to bill the call at its present upstream; `None` if nothing.
+    /// What the cluster needs of the request to judge and bill the call at its present upstream; `None` if nothing.
     pub(crate) fn sent_request(&self) -> Option<SentRequest> {
         let renamed = self.upstream.own_name(self.model.as_deref()).is_some();
         Some(SentRequest {
             renamed,
+            flex: self.facts.is_flex,
             ..self.media
         })
         .filter(|it| *it != SentRequest::default())

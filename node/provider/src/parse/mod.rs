@@ -42,6 +42,8 @@ pub struct Raw<'a> {
     pub output_bytes: Option<u64>,
     /// True if the call has started work that ends later.
     pub is_background: bool,
+    /// True if the call has asked for the service tier `flex`, which is served only from spare capacity.
+    pub is_flex: bool,
     /// Whether the call's cost has allowed for any output, if that is known.
     pub allows_output: Option<bool>,
     /// What the caller says became of the call, if that differs from the response. It changes only [`Parsed::ended`].
@@ -61,6 +63,7 @@ impl Default for Raw<'_> {
             service_tier: "",
             output_bytes: None,
             is_background: false,
+            is_flex: false,
             allows_output: None,
             verdict: None,
         }
@@ -115,6 +118,11 @@ impl Profile {
         if !is_served || error.is_some() {
             let failure = Failure::new(self, raw.status, error, &leaves, &headers);
             failure.explain(self, &headers, &reports, &mut response);
+            // No spare capacity is no reason to slow down the calls of other tiers.
+            let is_busy = matches!(response.verdict, Verdict::Throttled | Verdict::Overloaded);
+            if raw.is_flex && raw.status == 429 && is_busy && response.dimension.is_none() {
+                (response.verdict, response.wait) = (Verdict::Failed, 0);
+            }
         }
         tidy(&mut response.readings);
         let counts = Vec::from_iter(headers.containing(COUNT_HEADER_PART));

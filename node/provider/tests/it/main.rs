@@ -67,6 +67,7 @@ impl Sample {
             service_tier: &self.service_tier,
             output_bytes: self.output_bytes,
             is_background: self.is_background,
+            is_flex: false,
             allows_output: self.allows_output,
             verdict: self.verdict,
         })

@@ -56,6 +56,7 @@ pub(super) enum Rule {
     Background,
     /// The format of the answer, which decides whether a transcription has a usage.
     Format,
+    ServiceTier,
     Type,
     Id,
     Role,
@@ -108,6 +109,7 @@ const REQUEST: &[Field] = &[
     ("images", Enter(Media)),
     ("mask", Enter(Media)),
     ("background", Background),
+    ("service_tier", ServiceTier),
     ("requests", Enter(Inner)),
     ("request", Enter(Inner)),
     ("params", Enter(Inner)),
@@ -235,7 +237,7 @@ impl Rule {
             Prompt | Format => Text,
             Document => Media,
             Model | Replaces | Stream | IncludeUsage | Maximum(_) | Choices | BestOf
-            | Background | Type | Id | Role | Data => Opaque,
+            | Background | ServiceTier | Type | Id | Role | Data => Opaque,
         }
     }
 }
