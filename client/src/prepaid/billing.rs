@@ -40,8 +40,8 @@ impl Biller {
         }))
     }
 
-    /// The prices of a call whose response names this `model`.
-    fn pricing(&self, model: &str) -> Option<Pricing<'_>> {
+    /// The prices of a call whose response names this `model`, and has this `usage`.
+    fn pricing<'a>(&'a self, (model, usage): (&str, &'a str)) -> Option<Pricing<'a>> {
         let asked = &self.rules.model;
         Some(Pricing {
             plain: &self.rules.plain,
@@ -49,6 +49,7 @@ impl Biller {
             use_stated_cost: self.rules.use_stated_cost,
             // The leader has resolved the rows with a date.
             day: 0,
+            usage,
             is_doubtful: !asked.is_empty() && !weir_usage::is_same_model(asked, model),
         })
     }
@@ -154,7 +155,8 @@ impl Bill {
         let (biller, totals) = (&*self.biller, &mut self.totals);
         let stated = end.used.to_map(key);
         let stated = amounts(stated.iter().map(|(name, units)| (name.as_str(), *units)));
-        let pricing = biller.pricing(end.response.as_ref().map_or("", |it| &it.model));
+        let told = end.response.as_ref().map(|it| (&*it.model, &*it.usage));
+        let pricing = biller.pricing(told.unwrap_or_default());
         let billed = weir_usage::bill(
             end.ended.as_deref(),
             &stated,

@@ -135,6 +135,10 @@ def test_media_without_a_usage_are_estimated_from_the_request(rig: Rig, call: Re
     assert ledger_after(rig, call, prices, {}) == (0, pytest.approx(usd * 1e12, rel=0.02))
 
 
+def test_a_price_for_requests_needs_no_usage(rig: Rig) -> None:
+    assert ledger_after(rig, IMAGES, 'requests = "40000"', {}) == (40_000_000_000, 0)
+
+
 def test_a_number_in_a_usage_is_priced_by_its_key(rig: Rig) -> None:
     call = Request("/own/v1/rerank", dumps({"model": "media", "query": "cats", "documents": ["A cat"]}))
     answer = {"results": [], "meta": {"billed_units": {"search_units": 3}}}

@@ -8,16 +8,15 @@ use super::setting::{Setting, Stake};
 use crate::limits::{IMAGE_TOKENS, SPEECH_TOKENS_PER_100_CHARACTERS};
 use crate::shards::{Course, Shards};
 use std::time::Duration;
-use weir_admission::limits::UNITS_MAX;
 use weir_admission::{
     Amounts, Billing, CallOutcome, DimensionName, EstimateCause, Forecast, GrantId, LabelName,
-    Labels, Policy, PriceEntry, PricingBasis, Release, Report, Stamp, State, TargetName, Verdict,
+    Labels, Policy, PricingBasis, Release, Report, Stamp, State, TargetName, Verdict,
 };
 use weir_proto::call::{Ignored, Unparsed};
 use weir_proto::convert::billing;
 use weir_proto::v1::{BillingRules, SentRequest};
 use weir_provider::Parsed;
-use weir_usage::{Billed, Ended, Ending, Kind, Pricing, bill, json};
+use weir_usage::{Billed, Ended, Ending, Kind, Pricing, bill};
 
 const DAY_SECONDS: u64 = 86_400;
 
@@ -67,33 +66,6 @@ impl<'a> End<'a> {
             usage: unparsed.map_or("", |it| &it.response().usage),
             request: (unparsed.and_then(|it| it.response().request)).unwrap_or_default(),
         }
-    }
-
-    /// The numbers of the usage that are of no known kind, and that an `entry` prices by their own keys, such as Cohere's
-    /// `search_units`. `None` if there are none, or if the caller has stated the use.
-    fn named_use(&self, entry: &PriceEntry<'_>) -> Option<Amounts> {
-        let extra = entry
-            .details
-            .filter(|_| self.stated.is_empty())?
-            .extra
-            .keys();
-        let mut names = extra
-            .filter(|it| {
-                Kind::from_name(it.as_str()).is_none()
-                    && !DimensionName::OF_PROVIDERS.contains(&it.as_str())
-            })
-            .peekable();
-        let (leaves, _) = names.peek().map(|_| json::leaves(self.usage))?;
-        let used = names.filter_map(|name| {
-            let units = leaves
-                .iter()
-                .find(|it| it.place.key == name.as_str())?
-                .number()?;
-            Some((name.clone(), (units.ceil() as u64).min(UNITS_MAX)))
-        });
-        Amounts::new(used.collect())
-            .ok()
-            .filter(|it| !it.is_empty())
     }
 
     /// The use that the request implies, if the provider may have worked and nobody tells any other.
@@ -309,6 +281,7 @@ impl Setting {
             details: entry.details,
             use_stated_cost: terms.policy.use_stated_cost,
             day: terms.day,
+            usage: end.usage,
         });
         let mut ended = end.ended.copied().or_else(|| {
             // A caller that gives a call up, and tells nothing of it, has seen no end either.
@@ -323,13 +296,14 @@ impl Setting {
                 .paces
                 .apply((end.target, model), course, ended);
         }
-        let named = entry.and_then(|it| end.named_use(&it));
-        let implied = end.implied_use().filter(|_| named.is_none());
-        let stated = named.as_ref().or(implied.as_ref()).unwrap_or(end.stated);
-        let mut billed = bill(ended.as_ref(), stated, &self.dimensions, pricing.as_ref());
-        if implied.is_some() {
-            billed.ignored.clear();
-            billed.billing.estimated = Some(EstimateCause::NoUsage);
+        let bill_for =
+            |stated: &Amounts| bill(ended.as_ref(), stated, &self.dimensions, pricing.as_ref());
+        let mut billed = bill_for(end.stated);
+        let cause = billed.billing.estimated;
+        if let Some(implied) = &cause.and_then(|_| end.implied_use()) {
+            let guessed = bill_for(implied);
+            (billed.actual, billed.billing) = (guessed.actual, guessed.billing);
+            billed.billing.estimated = cause;
         }
         if let Some(what) = &billed.unpriced {
             shards.bookings().note_doubt(end.target, what);

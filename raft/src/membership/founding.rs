@@ -192,7 +192,11 @@ impl Founder {
     /// Without a catalog, the first entry of a shard is what founds the cluster, so it waits for the same answers.
     async fn until_accepted(&self) {
         self.context.gossip.exchange_with_all(self.patience()).await;
+        let mut warned_at = Instant::now();
         while self.is_replaced() || !self.have_enough_answered() {
+            if !self.is_replaced() {
+                self.warn_of_missing(&mut warned_at);
+            }
             sleep(PEER_RETRY_AFTER).await;
         }
     }

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
-from functools import cache, partial, wraps
+from functools import cache, partial
 from typing import Any
 
 import httpx
@@ -96,13 +96,13 @@ def _wrap_runtime(runtime: Any, catalog: Any, gated: frozenset[str]) -> None:
         refuse(f"this call of the route {context.route.value}, which runs in Rust", OTHER_VERSION)
         return False
 
-    @wraps(inner_run)
+    @wrapping(runtime, "run")
     def run(context: Any, *, python: Any, **keywords: Any) -> Any:
         if context.route.value not in _LOCAL and stays_in_python(context, python, keywords):
             return python()
         return inner_run(context, python=python, **keywords)
 
-    @wraps(inner_arun)
+    @wrapping(runtime, "arun")
     async def arun(context: Any, *, python: Any, native: Any, **keywords: Any) -> Any:
         route = context.route.value
         if route not in gated | _LOCAL and stays_in_python(context, python, keywords):
@@ -114,8 +114,6 @@ def _wrap_runtime(runtime: Any, catalog: Any, gated: frozenset[str]) -> None:
         with _following():
             chosen = under_one_grant if route in _UNDER_ONE_GRANT else native
             return await inner_arun(context, python=python, native=chosen, **keywords)
-
-    runtime.run, runtime.arun = run, arun
 
 
 def _stop_ungated_requests() -> None:

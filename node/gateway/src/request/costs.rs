@@ -138,3 +138,15 @@ pub(super) fn fee_of(route: &Route, headers: &HeaderMap, body: &[u8]) -> Option<
     fees.find(|it| headers.contains_key(it.as_str()) || is_in_body(it))
         .cloned()
 }
+
+/// True if a body in JSON asks for the service tier `flex`. A prompt cannot pass for that, since its quotes are escaped.
+pub(super) fn asks_for_flex(body: &[u8]) -> bool {
+    const KEY: &[u8] = b"\"service_tier\"";
+    let after = |at: usize| {
+        body.get(at + KEY.len()..)?
+            .trim_ascii_start()
+            .strip_prefix(b":")
+    };
+    let mut values = memmem::find_iter(body, KEY).filter_map(after);
+    values.any(|it| it.trim_ascii_start().starts_with(b"\"flex\""))
+}

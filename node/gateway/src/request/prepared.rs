@@ -502,7 +502,7 @@ impl Prepared {
         let renamed = self.upstream.own_name(self.model.as_deref()).is_some();
         Some(SentRequest {
             renamed,
-            flex: self.facts.is_flex,
+            flex: costs::asks_for_flex(self.sent_body()),
             ..self.media
         })
         .filter(|it| *it != SentRequest::default())
@@ -513,9 +513,13 @@ impl Prepared {
         self.tokens.map_or(0, |it| it.output_max)
     }
 
+    fn sent_body(&self) -> &Bytes {
+        self.adapted.as_ref().unwrap_or(self.body.bytes())
+    }
+
     /// The request for one try. Its URI has only the path after the route's prefix, and the query.
     pub fn request(&self) -> Request<Bytes> {
-        let mut request = Request::new(self.adapted.as_ref().unwrap_or(self.body.bytes()).clone());
+        let mut request = Request::new(self.sent_body().clone());
         *request.method_mut() = self.method.clone();
         *request.uri_mut() = self.uri.clone();
         *request.headers_mut() = self.headers.clone();

@@ -62,6 +62,7 @@ impl Entry {
             use_stated_cost: self.use_stated_cost,
             day: TODAY,
             is_doubtful: false,
+            usage: "",
         };
         let has_prices = !self.plain.is_empty() || self.details != PriceDetails::default();
         let pricing = has_prices.then_some(&pricing);

@@ -7,7 +7,7 @@ mod known;
 mod rates;
 
 use crate::limits::{BYTES_PER_TOKEN, STATED_COST_TOLERANCE};
-use crate::{Ended, Ending, Kind, Tier};
+use crate::{Ended, Ending, Kind, Tier, json};
 use known::{Known, Names};
 use rates::Rates;
 use weir_admission::limits::{DIMENSIONS_MAX, UNITS_MAX};
@@ -28,6 +28,27 @@ pub struct Pricing<'a> {
     pub day: u32,
     /// True if these may be the prices of another model than the one that has answered.
     pub is_doubtful: bool,
+    /// The call's usage object as JSON, for the extra prices that have the name of one of its keys.
+    pub usage: &'a str,
+}
+
+impl Pricing<'_> {
+    /// The numbers of the usage that are of no known kind and have a price, such as Cohere's `search_units`; `None` without any.
+    fn named_use(&self) -> Option<Amounts> {
+        let is_own = |name: &str| {
+            Kind::from_name(name).is_none() && !DimensionName::OF_PROVIDERS.contains(&name)
+        };
+        let extra = self.details?.extra.keys();
+        let mut names = extra.filter(|it| is_own(it.as_str())).peekable();
+        let (leaves, _) = names.peek().map(|_| json::leaves(self.usage))?;
+        let used = names.filter_map(|name| {
+            let leaf = leaves.iter().find(|it| it.place.key == name.as_str())?;
+            Some((name.clone(), (leaf.number()?.ceil() as u64).min(UNITS_MAX)))
+        });
+        Amounts::new(used.collect())
+            .ok()
+            .filter(|it| !it.is_empty())
+    }
 }
 
 /// What a call has used, and how it is billed.
@@ -53,6 +74,10 @@ pub fn bill(
     dimensions: &[DimensionName],
     pricing: Option<&Pricing<'_>>,
 ) -> Billed {
+    let named = pricing
+        .filter(|_| stated.is_empty())
+        .and_then(Pricing::named_use);
+    let stated = named.as_ref().unwrap_or(stated);
     let names = Names::new(dimensions, stated);
     let mut known = ended.map_or_else(Known::default, |it| Known::of(it, pricing));
     known.overrule(&names);

@@ -224,7 +224,6 @@ impl<'c> Reader<'c> {
             Rule::Background => {}
             Rule::Format if value.is_set() => self.check_format(value.text().as_deref())?,
             Rule::Format => {}
-            Rule::ServiceTier => self.facts.is_flex = value.text().is_some_and(|it| it == "flex"),
             Rule::Type => object.kind = Some(value).filter(|it| it.is_set()),
             Rule::Id => object.id = Some(value).filter(|it| it.is_set()),
             Rule::Role => {

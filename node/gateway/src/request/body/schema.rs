@@ -56,7 +56,6 @@ pub(super) enum Rule {
     Background,
     /// The format of the answer, which decides whether a transcription has a usage.
     Format,
-    ServiceTier,
     Type,
     Id,
     Role,
@@ -109,7 +108,6 @@ const REQUEST: &[Field] = &[
     ("images", Enter(Media)),
     ("mask", Enter(Media)),
     ("background", Background),
-    ("service_tier", ServiceTier),
     ("requests", Enter(Inner)),
     ("request", Enter(Inner)),
     ("params", Enter(Inner)),
@@ -237,7 +235,7 @@ impl Rule {
             Prompt | Format => Text,
             Document => Media,
             Model | Replaces | Stream | IncludeUsage | Maximum(_) | Choices | BestOf
-            | Background | ServiceTier | Type | Id | Role | Data => Opaque,
+            | Background | Type | Id | Role | Data => Opaque,
         }
     }
 }
