@@ -139,6 +139,11 @@ def test_a_price_for_requests_needs_no_usage(rig: Rig) -> None:
     assert ledger_after(rig, IMAGES, 'requests = "40000"', {}) == (40_000_000_000, 0)
 
 
+def test_a_told_use_is_not_replaced_by_a_guess(rig: Rig) -> None:
+    prices = 'extra = { credits = "10000" }, estimated = true'
+    assert ledger_after(rig, IMAGES, prices, {"usage": {"credits": 5}}) == (0, 50_000_000_000)
+
+
 def test_a_number_in_a_usage_is_priced_by_its_key(rig: Rig) -> None:
     call = Request("/own/v1/rerank", dumps({"model": "media", "query": "cats", "documents": ["A cat"]}))
     answer = {"results": [], "meta": {"billed_units": {"search_units": 3}}}

@@ -71,7 +71,8 @@ impl<'a> End<'a> {
     /// The use that the request implies, if the provider may have worked and nobody tells any other.
     fn implied_use(&self) -> Option<Amounts> {
         let may_have_worked = |it: &Ended| it.has_worked() || it.ending == Ending::NoResponse;
-        let is_untold = |it: &Ended| it.usage.is_none() && self.stated.is_empty();
+        let is_untold =
+            |it: &Ended| it.usage.is_none() && self.usage.is_empty() && self.stated.is_empty();
         self.ended
             .filter(|it| is_untold(it) && may_have_worked(it))?;
         let [characters, images] = [self.request.characters, self.request.images].map(u64::from);
@@ -299,9 +300,9 @@ impl Setting {
         let bill_for =
             |stated: &Amounts| bill(ended.as_ref(), stated, &self.dimensions, pricing.as_ref());
         let mut billed = bill_for(end.stated);
-        let cause = billed.billing.estimated;
-        if let Some(implied) = &cause.and_then(|_| end.implied_use()) {
-            let guessed = bill_for(implied);
+        if let Some(implied) = end.implied_use() {
+            // A guess makes a bill better, but not sure.
+            let (cause, guessed) = (billed.billing.estimated, bill_for(&implied));
             (billed.actual, billed.billing) = (guessed.actual, guessed.billing);
             billed.billing.estimated = cause;
         }

@@ -139,7 +139,8 @@ pub(super) fn fee_of(route: &Route, headers: &HeaderMap, body: &[u8]) -> Option<
         .cloned()
 }
 
-/// True if a body in JSON asks for the service tier `flex`. A prompt cannot pass for that, since its quotes are escaped.
+/// True if a body in JSON has the service tier `flex`. It is not parsed, so a nested field counts too. That at worst leaves a 429
+/// for the next call to report.
 pub(super) fn asks_for_flex(body: &[u8]) -> bool {
     const KEY: &[u8] = b"\"service_tier\"";
     let after = |at: usize| {

@@ -33,21 +33,23 @@ pub struct Pricing<'a> {
 }
 
 impl Pricing<'_> {
-    /// The numbers of the usage that are of no known kind and have a price, such as Cohere's `search_units`; `None` without any.
-    fn named_use(&self) -> Option<Amounts> {
+    /// The `stated` use, and the usage's other numbers that are of no known kind and have a price, such as Cohere's `search_units`.
+    /// `None` if the entry has no such price.
+    fn with_named_use(&self, stated: &Amounts) -> Option<Amounts> {
         let is_own = |name: &str| {
             Kind::from_name(name).is_none() && !DimensionName::OF_PROVIDERS.contains(&name)
         };
         let extra = self.details?.extra.keys();
-        let mut names = extra.filter(|it| is_own(it.as_str())).peekable();
+        let mut names = extra
+            .filter(|it| is_own(it.as_str()) && stated.get(it).is_none())
+            .peekable();
         let (leaves, _) = names.peek().map(|_| json::leaves(self.usage))?;
         let used = names.filter_map(|name| {
             let leaf = leaves.iter().find(|it| it.place.key == name.as_str())?;
             Some((name.clone(), (leaf.number()?.ceil() as u64).min(UNITS_MAX)))
         });
-        Amounts::new(used.collect())
-            .ok()
-            .filter(|it| !it.is_empty())
+        let stated = stated.iter().map(|(name, units)| (name.clone(), units));
+        Amounts::new(stated.chain(used).collect()).ok()
     }
 }
 
@@ -74,9 +76,7 @@ pub fn bill(
     dimensions: &[DimensionName],
     pricing: Option<&Pricing<'_>>,
 ) -> Billed {
-    let named = pricing
-        .filter(|_| stated.is_empty())
-        .and_then(Pricing::named_use);
+    let named = pricing.and_then(|it| it.with_named_use(stated));
     let stated = named.as_ref().unwrap_or(stated);
     let names = Names::new(dimensions, stated);
     let mut known = ended.map_or_else(Known::default, |it| Known::of(it, pricing));
