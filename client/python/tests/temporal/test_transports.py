@@ -95,6 +95,8 @@ async def test_the_first_call_frees_the_slot_and_none_is_repeated(rig: Rig, prov
     async with agent.worker():
         # An SDK's first call imports much, during which nothing heartbeats.
         await rig.run(Job(None, name, ["warm"]), priority=Priority(fairness_key="acme"))
+        # Those imports can outlast a turn, and the next call has to find none.
+        llm.spend_turn("acme")
         rig.attempts.clear()
         job = Job(None, name, ["one two"], timeouts={"heartbeat": 2})
         handle = await rig.run(job, priority=Priority(fairness_key="acme"))
