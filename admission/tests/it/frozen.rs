@@ -3,8 +3,8 @@
 //!
 //! Changing them requires a new version of the rules. `UPDATE_GOLDENFILES=1` writes the file of a new one.
 //!
-//! Formats 4 and 5 have more parts than one state can show. Most of their states come from the scripts in `fixtures/v4` and
-//! `fixtures/v5`, whose command `freeze NAME` compares the state with `NAME.bin` beside them.
+//! Formats 4 to 6 have more parts than one state can show. Most of their states come from the scripts in `fixtures/v4` to
+//! `fixtures/v6`, whose command `freeze NAME` compares the state with `NAME.bin` beside them.
 
 mod coverage;
 
@@ -239,7 +239,14 @@ fn priced_and_routed() -> Policy {
 }
 
 #[test]
-fn format_5_is_unchanged() {
+fn format_6_is_unchanged() {
+    let mut state = upgraded_to_5();
+    let upgrade = Operation::System(SystemOperation::Upgrade(Rules::V6));
+    state.apply(21, Stamp::from_micros(671 * SECOND), &[upgrade]);
+    assert!(frozen(&state).contains("rules: V6"));
+}
+
+fn upgraded_to_5() -> State {
     let mut state = history();
     let policy = priced_and_routed();
     let batch = [
@@ -258,7 +265,12 @@ fn format_5_is_unchanged() {
     ];
     let outcomes = state.apply(20, Stamp::from_micros(670 * SECOND), &batch);
     assert!(state.policy(&target("api/a")).is_some(), "{outcomes:?}");
-    let parts = frozen(&state);
+    state
+}
+
+#[test]
+fn format_5_is_unchanged() {
+    let parts = frozen(&upgraded_to_5());
     for part in ["refuse_with: Some(402)", "use_stated_cost: true"] {
         assert!(parts.contains(part), "nothing in the state says {part}");
     }

@@ -5,6 +5,7 @@
 
 mod accounts;
 mod credit;
+mod tenants;
 
 use crate::make::{self, amounts, limit, principal, priority, target, tenant};
 use std::collections::BTreeMap;
@@ -278,6 +279,11 @@ fn rules_4_replay_unchanged() {
 #[test]
 fn rules_5_replay_unchanged() {
     assert_unchanged(Rules::V5);
+}
+
+#[test]
+fn rules_6_replay_unchanged() {
+    assert_unchanged(Rules::V6);
 }
 
 /// A state under rules 1 that has measured what these do not store.

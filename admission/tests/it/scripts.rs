@@ -15,7 +15,7 @@ use goldenscript::{Argument, Command};
 use std::error::Error;
 use weir_admission::limits::AGE_SLICES;
 use weir_admission::{
-    AdminOperation, AdminOutcome, Admit, AdmitOutcome, Amounts, AskName, Blocks, BranchId,
+    AdminOperation, AdminOutcome, Admit, AdmitOutcome, Amounts, AskName, Asker, Blocks, BranchId,
     CallOutcome, Deferred, DeletePolicy, DimensionName, EnforcedBy, Estimate, Extend,
     ExtendOutcome, GrantId, InitialUse, Kind, LedgerRow, Limit, LimitName, Operation, Outcome,
     Policy, Principal, Priority, PriorityName, ProviderCounts, PutPolicy, Rejected, Release, Renew,
@@ -48,6 +48,11 @@ fn states_of_format_4_are_unchanged() {
 #[test]
 fn states_of_format_5_are_unchanged() {
     assert_states_unchanged(weir_admission::Rules::V5);
+}
+
+#[test]
+fn states_of_format_6_are_unchanged() {
+    assert_states_unchanged(weir_admission::Rules::V6);
 }
 
 fn assert_states_unchanged(rules: weir_admission::Rules) {
@@ -587,7 +592,7 @@ fn priority(text: &str) -> Result<Priority, Failure> {
 }
 
 /// `admit ID req=1 max_req=2 tenant=t priority=p1 attempt=1 ask=1 deadline=… within=… prepay=… by=…`, with an optional second
-/// word `dry` or `wake`, and for a routed call the arguments in `upstreams.rs`.
+/// word `dry` or `wake`, the words `heartbeats` and `confined`, and for a routed call the arguments in `upstreams.rs`.
 fn admit(args: &[Argument]) -> Result<Operation, Failure> {
     let plain: Vec<_> = args.iter().filter(|arg| arg.key.is_none()).collect();
     Ok(Operation::from(Admit {
@@ -608,7 +613,10 @@ fn admit(args: &[Argument]) -> Result<Operation, Failure> {
         answer_within: duration(args, "within")?.unwrap_or(0),
         calls: number(args, "prepay", 0)?,
         routing: upstreams::routing(args)?,
-        asker: Default::default(),
+        asker: Asker {
+            sends_heartbeats: has_word(args, "heartbeats"),
+            is_confined: has_word(args, "confined"),
+        },
     }))
 }
 

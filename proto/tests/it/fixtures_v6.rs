@@ -8,7 +8,8 @@ use weir_admission::{AdminOperation, Asker, Operation, Rules, SystemOperation, W
 pub(crate) fn batches_v6() -> Vec<Fixture> {
     let older = || batches_v5().into_iter().flat_map(|batch| batch.operations);
     let upgrade = Operation::System(SystemOperation::Upgrade(Rules::V6));
-    let ask = older().find_map(with_asker).unwrap();
+    let asked = |is_confined| older().find_map(|it| with_asker(it, is_confined)).unwrap();
+    let ask = asked(true);
     vec![
         batch("asker", 1, vec![ask.clone()]),
         batch(
@@ -17,16 +18,17 @@ pub(crate) fn batches_v6() -> Vec<Fixture> {
             vec![older().find_map(with_overdraft).unwrap()],
         ),
         batch("older", 3, older().chain([upgrade, ask]).collect()),
+        batch("asker_trusted", 4, vec![asked(false)]),
     ]
 }
 
-fn with_asker(operation: Operation) -> Option<Operation> {
+fn with_asker(operation: Operation, is_confined: bool) -> Option<Operation> {
     let Operation::Worker(WorkerOperation::Admit(mut ask)) = operation else {
         return None;
     };
     ask.asker = Asker {
         sends_heartbeats: true,
-        is_confined: true,
+        is_confined,
     };
     Some((*ask).into())
 }

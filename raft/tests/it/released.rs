@@ -9,7 +9,8 @@
 //! gave before it was stopped. The snapshot that it wrote for that is left out, so that the log is needed.
 //!
 //! `fixtures/data_v5` and `fixtures/backup_v5` are the same at feature level 5. The snapshot and the log each hold a top-up of
-//! credit and two routed calls, of which one was billed for an estimate.
+//! credit and two routed calls, of which one was billed for an estimate. `fixtures/data_v6` and `fixtures/backup_v6`
+//! repeat that at feature level 6, with calls that reserve more than a credit with an overdraft has left.
 
 use crate::store::batches;
 use crate::world::{eventually, propose, target};
@@ -76,7 +77,7 @@ async fn snapshot_and_log_give_the_same_state_bit_for_bit() {
 
 #[tokio::test]
 async fn snapshot_and_log_give_the_state_in_the_backup() {
-    for rules in [Rules::V4, Rules::V5] {
+    for rules in [Rules::V4, Rules::V5, Rules::V6] {
         let (data, backup) = (format!("data_v{rules}"), format!("backup_v{rules}"));
         let backup = BackupFile::open(&RealDisk, &frozen(&backup)).unwrap();
         let (position, saved) = backup.shard(ShardId(0)).unwrap();
@@ -96,7 +97,12 @@ async fn a_node_at_feature_level_5_starts_with_its_catalog_its_credit_and_its_le
     assert_starts_whole(Rules::V5, "127.0.0.1:24421").await;
 }
 
-/// In both directories, the tenant's cap has become $7, and the ledger has two rows of two calls each.
+#[tokio::test]
+async fn a_node_at_feature_level_6_starts_with_its_catalog_its_credit_and_its_ledger() {
+    assert_starts_whole(Rules::V6, "127.0.0.1:24431").await;
+}
+
+/// In each directory, the tenant's cap has become $7, and the ledger has two rows of two calls each.
 async fn assert_starts_whole(rules: Rules, address: &str) {
     let dir = fixture(&format!("data_v{rules}"));
     // Name and address are part of the directory's identity. Nothing listens there.

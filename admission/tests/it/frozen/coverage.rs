@@ -1,4 +1,4 @@
-//! The frozen states of formats 4 and 5 leave no stored field and no variant out.
+//! The frozen states of formats 4 to 6 leave no stored field and no variant out.
 //!
 //! A field that is always zero could be dropped, and two that are always equal could be swapped, without any change in
 //! the frozen bytes. So the lists of stored fields are read from the source, and compared with what the states show of
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use weir_admission::{Rules, State};
 
 /// The versions whose frozen states count. Each format only adds to the one before, so a field needs a value in only one of them.
-const FROZEN: [Rules; 2] = [Rules::V4, Rules::V5];
+const FROZEN: [Rules; 3] = [Rules::V4, Rules::V5, Rules::V6];
 
 /// A value as `{:#?}` prints it.
 #[derive(Default, PartialEq)]

@@ -163,7 +163,7 @@ impl Fleet {
 }
 
 impl Fleet {
-    fn next_with_credit(&mut self, index: u64, is_routed: bool) -> Operation {
+    pub(super) fn next_with_credit(&mut self, index: u64, is_routed: bool) -> Operation {
         if index == ENTRIES / 2 {
             self.now += STALL;
             let planned = std::mem::take(&mut self.planned).into_iter();
@@ -183,6 +183,19 @@ impl Fleet {
         }
         operation
     }
+
+    pub(super) fn step_with_credit(&mut self, index: u64, operation: Operation) -> Outcome {
+        let outcome = self.step_with_accounts(index, operation);
+        let added = match &outcome {
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(it))) => {
+                it.upstream.as_ref().map(|name| name.as_str())
+            }
+            Outcome::Worker(WorkerOutcome::Release(it)) => it.estimated.map(|it| it.as_str()),
+            _ => None,
+        };
+        self.absorb(added.unwrap_or_default().as_bytes());
+        outcome
+    }
 }
 
 #[test]
@@ -192,16 +205,7 @@ fn bills_credit_and_routing_of_rules_5_replay_unchanged() {
         let mut fleet = Fleet::new(Rules::V5, log);
         for index in 1..=ENTRIES {
             let operation = fleet.next_with_credit(index, log % 2 == 1);
-            let outcome = fleet.step_with_accounts(index, operation);
-            let added = match &outcome {
-                Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(it))) => {
-                    it.upstream.as_ref().map(|name| name.as_str())
-                }
-                Outcome::Worker(WorkerOutcome::Release(it)) => it.estimated.map(|it| it.as_str()),
-                _ => None,
-            };
-            fleet.absorb(added.unwrap_or_default().as_bytes());
-            writeln!(answers, "{outcome:?}").unwrap();
+            writeln!(answers, "{:?}", fleet.step_with_credit(index, operation)).unwrap();
         }
         writeln!(digests, "{:016x}", fleet.digest).unwrap();
     }

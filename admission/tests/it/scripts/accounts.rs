@@ -238,7 +238,8 @@ pub(super) fn pairs<'a>(
 
 /// `limit NAME req=CAP/PERIOD/KIND each=LABEL only=LABEL/VALUE/… cap=WHOSE/CAP tier_cap=TIER/CAP queue_max=… burst=…
 /// zone=… reserve_max=… inherits=… starts=… notify_at=A/B notify_below=…`, with the optional words `provider`, `unenforced`,
-/// `full`, `reserve`, `learned`, `billing_day` and `begins_empty`. The period is in seconds, a unit of the calendar, or a TTL.
+/// `full`, `reserve`, `learned`, `billing_day`, `begins_empty` and `overdraft`. The period is in seconds, a unit of the calendar,
+/// or a TTL.
 fn limit(args: &[Argument]) -> Result<ScopedLimit, Failure> {
     let parts: Vec<_> = args[1].value.split('/').collect();
     let [cap, period, kind] = parts[..] else {
@@ -268,6 +269,7 @@ fn limit(args: &[Argument]) -> Result<ScopedLimit, Failure> {
         reserve_max: find(args, "reserve_max").map(str::parse).transpose()?,
         inherits: find(args, "inherits").map(LimitName::new).transpose()?,
         begins_empty: is("begins_empty"),
+        overdraft: is("overdraft"),
         follows_billing_day: is("billing_day"),
         starts: find(args, "starts").map(str::parse).transpose()?,
         notify_below: find(args, "notify_below").map(str::parse).transpose()?,

@@ -315,3 +315,8 @@ fn weights_are_stored_where_older_programs_read_past_them() {
     });
     assert_eq!(codec::encode(&older).unwrap(), stored);
 }
+
+#[test]
+fn the_stored_name_of_a_home_at_a_node_never_changes() {
+    assert_eq!(node_place(NodeId(7)), "node 7");
+}
