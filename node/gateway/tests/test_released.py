@@ -11,7 +11,8 @@ from typing import Any
 
 import pytest
 
-from released import PAYMENTS, PROVIDER_KEY, SPEND_DAYS, Machine, node_port, run, unpack, write
+from caller import bearer, fetch, get
+from released import PAYMENTS, PROVIDER_KEY, SPEND_DAYS, Machine, node_port, run, secret, unpack, write
 from rig import HERE
 from servers import NOT_READY, WEIR, eventually
 from upstream import Mock
@@ -76,7 +77,11 @@ def assert_serves(machine: Machine) -> None:
     assert machine.call("acme").status == 200
     assert machine.mock.received[-1].headers["authorization"] == f"Bearer {PROVIDER_KEY}"
     machine.expect_calls(sum(int(it["calls"]) for it in before["ledger"]) + 1)
-    assert machine.books()["balance"] < before["balance"]
+    quota = fetch(machine.port, get("/weir/quota").plus(bearer(secret("acme")))).json()
+    [credit] = [it for it in quota["limits"] if it["name"] == "credit"]
+    assert credit.keys() >= {"target", "dimension", "cap", "used", "remaining", "resets_in_s", "summary"}
+    assert quota["tenant"] == "acme"
+    assert credit["remaining"] == machine.books()["balance"] < before["balance"]
 
 
 def raise_level(machine: Machine) -> None:

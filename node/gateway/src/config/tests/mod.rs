@@ -16,10 +16,16 @@ const AUTHORITY: &str = include_str!("authority.pem");
 /// Reads a file beside which there are keys and authorities. Nothing is dialled.
 fn parse(text: &str, insecure: bool) -> Result<Config, ConfigError> {
     let dir = tempfile::tempdir().unwrap();
-    std::fs::create_dir(dir.path().join("secrets")).unwrap();
+    for folder in ["secrets", "apis"] {
+        std::fs::create_dir(dir.path().join(folder)).unwrap();
+    }
+    let (seal, api) = (HUSH.repeat(8), include_str!("fixtures/api_v1_2.toml"));
     let aws = "[default]\naws_access_key_id=hush\naws_secret_access_key=hush";
     #[rustfmt::skip]
-    let files = [("secrets/reserved", "hush\n"), ("gateway.token", "hush"), ("empty", ""), ("aws", aws), ("ca.pem", AUTHORITY)];
+    let files = [
+        ("secrets/reserved", "hush\n"), ("gateway.token", "hush"), ("empty", ""), ("aws", aws), ("ca.pem", AUTHORITY),
+        ("secrets/seal", seal.as_str()), ("apis/openai.toml", api),
+    ];
     for (name, text) in files {
         std::fs::write(dir.path().join(name), text).unwrap();
     }
@@ -196,6 +202,18 @@ fn the_file_of_version_1_1_keeps_its_meaning() {
     );
     assert_eq!(cluster.local_share_ppm, Some(250_000));
     assert_eq!((config.wait_max.as_secs(), config.routes.len()), (20, 6));
+}
+
+#[test]
+fn the_files_of_version_1_2_keep_their_meaning() {
+    let config = parse(include_str!("fixtures/gateway_v1_2.toml"), false).unwrap();
+    assert!(config.warnings.is_empty(), "{:?}", config.warnings);
+    let route = config.routes.iter().find(|it| it.api == Api::OpenAi);
+    let route = route.unwrap();
+    assert!(route.seals("memory"));
+    assert_eq!(route.denied_paths.len(), 1);
+    let timeout = route.upstreams[0].first_output_timeout;
+    assert_eq!(timeout.map(|it| it.as_secs()), Some(20));
 }
 
 #[test]
