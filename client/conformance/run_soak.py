@@ -1,7 +1,8 @@
 """All clients, two gateways and Envoy use a cluster with TLS, while a leader is killed again and again.
 
-The run also has a restore, outages, bursts of overload and changes of the policy. It fails if a window is above its
-cap, the ledger differs from the provider's invoice, a client stalls, or memory, descriptors or disk grow.
+The run also has a restore, outages, bursts of overload, slow disks, a hostile key and changes of the policy. It fails
+if a window is above its cap, the ledger differs from the provider's invoice, a client stalls, or memory, descriptors or
+disk grow.
 """
 
 import argparse
@@ -16,7 +17,7 @@ from pathlib import Path
 from runner.driver import Program
 from runner.processes import exit_with
 from soak import report, store
-from soak.plan import ENVOY, GATEWAYS
+from soak.plan import ENVOY, GATEWAYS, HOSTILE
 from soak.rig import RECORD
 from soak.run import RESTORE_S, Settings, soak
 from soak.upgrade import Release, upgrade
@@ -62,7 +63,7 @@ def parse() -> argparse.Namespace:
         parser.error(f"--minutes must be at least {shortest:g}: one for the restore, and two times --kill-every")
     if arguments.load < LOAD_MIN:
         parser.error(f"--load must be at least {LOAD_MIN}")
-    taken = [ENVOY, *GATEWAYS]
+    taken = [ENVOY, *GATEWAYS, HOSTILE]
     if len({*taken, *(it.name for it in arguments.driver)}) < len(taken) + len(arguments.driver):
         parser.error(f"each --driver is a tenant, so it needs a name of its own other than {', '.join(taken)}")
     if sys.platform != "linux":

@@ -6,6 +6,7 @@ import random
 import signal
 import socket
 import subprocess
+import sys
 import time
 import tomllib
 from asyncio.subprocess import Process
@@ -20,14 +21,33 @@ from runner import Failure
 from runner.cluster import Cluster
 from runner.provider import fullest_window
 from soak import faults, flatness, mix, plan, report, resources, store, windows
+from soak.disks import Disks
 from soak.flatness import MIB
 from soak.judge import early_failures, judge
+from soak.load import is_expected
 from soak.provider import RecordingProvider
-from soak.record import Calls, Counts, Gauge, Kill, Reading, Record, Resource, Row, Sample, Span, Stall, Stream, TopUp
+from soak.record import (
+    Calls,
+    Counts,
+    Gauge,
+    Kill,
+    Reading,
+    Record,
+    Resource,
+    Row,
+    Sample,
+    Setback,
+    Span,
+    Spell,
+    Stall,
+    Stream,
+    TopUp,
+)
 from soak.rig import saving
 
 SECONDS = 120
 OPEN = plan.OPEN_GATEWAY
+HOSTILE = Stream("t", plan.HOSTILE)
 UNIX = 1_800_000_000
 RUN_S = 45 * 60
 PRICE = 13 * 1_234_567 + 7 * 10_000_001
@@ -83,6 +103,8 @@ def test_a_saved_record_is_judged_alike(record: Record, tmp_path: Path) -> None:
     record.reused_log, record.envoy_statuses, record.stalls = {"node 1"}, {200: 7}, [Stall(50, 0.3)]
     record.spans, record.top_ups = [Span("outage", 1, 2)], [TopUp(3, "fixed", "a")]
     record.readings[-1].balances[Stream("fixed", "a")] = 5
+    record.spells, record.setbacks = [Spell(20, 50, 1.5, 3)], [Setback("fixed", "a", 4, 5, 429)]
+    record.acts = {"huge prompt": 1}
     store.save(record, tmp_path / "record.json")
     loaded = store.load(tmp_path / "record.json")
     assert loaded == record
@@ -382,8 +404,113 @@ def test_an_outage_excuses_only_its_own_part_of_a_pause(end: int, caught: list[s
 def test_a_run_whose_faults_have_missed_fails() -> None:
     record = alone(plan.Target("t", [plan.OPEN_GATEWAY], []), [1], Span("lost", 10, 12), Span("outage", 50, 60))
     record.refusals = [0]
-    assert failed(record, "faults") == ["restore", "outages", "overload"]
+    assert failed(record, "faults") == ["restore", "outages", "overload", "slow disks"]
     assert failed(record, "load") == ["edge node"]
+
+
+@pytest.mark.parametrize(
+    ("spell", "led", "caught"),
+    [
+        (Spell(20, 50, 1, 3), [0], False),
+        (Spell(20, 50, 1, 2), [0], True),
+        (Spell(31, 50, 1, 3), [0], True),
+        (Spell(20, 50, 1, 3), [], True),
+    ],
+)
+def test_all_disks_must_be_slow_while_a_leader_dies(spell: Spell, led: list[int], caught: bool) -> None:
+    record = alone(plan.Target("t", [OPEN], []), [40])
+    record.spells, record.kills = [spell], [Kill(30, 1, led)]
+    assert ("slow disks" in failed(record, "faults")) == caught
+
+
+def test_the_library_slows_syncs_only_in_a_spell(tmp_path: Path) -> None:
+    disks = Disks(tmp_path)
+    sync = "import os, time; at = time.monotonic(); os.fdatasync(os.open('.', 0)); print(time.monotonic() - at)"
+    command = [*disks.prefix, sys.executable, "-c", sync]
+    with disks.slow(0.3):
+        assert float(subprocess.check_output(command, cwd=tmp_path)) >= 0.3
+    subprocess.check_output(command, cwd=tmp_path)
+    assert len(disks.delayed()) == 1
+
+
+@pytest.mark.parametrize(("target", "tenant"), [("demo/chat", "envoy"), ("followed", "a")])
+def test_a_client_or_target_that_slow_disks_stop_is_caught(record: Record, target: str, tenant: str) -> None:
+    record.spells = [Spell(20, 50, 0.6, 3)]
+    assert failures(record) == []
+    times = record.calls[Stream(target, tenant)].arrived
+    set_calls(record, target, [it for it in times if not 31 < it <= 50], tenant)
+    assert failures(record) == [("progress", "slow disks")]
+
+
+def test_slow_disks_let_a_quotas_calls_be_later_and_excuse_nothing_else(record: Record) -> None:
+    times = record.calls[Stream("quota", "a")].arrived
+    set_calls(record, "quota", [it + 3 if 50 < it < 51 else it for it in times])
+    record.spells = [Spell(40, 70, 0.6, 3)]
+    assert failures(record) == [("cap", "quota, quota of a")]
+    record.spells = [Spell(40, 70, 1.5, 3)]
+    assert failures(record) == []
+    add_calls(record, "demo/chat", 1, 55)
+    record.ungated = [55]
+    assert failures(record) == [("cap", "ungated calls"), ("cap", "demo/chat, sliding")]
+
+
+@pytest.fixture
+def beside() -> Record:
+    """The hostile tenant's fourth call of 87 millionths of a dollar has overdrawn its credit of 300."""
+    target = plan.shared()[-1]._replace(name="t", tenants=[plan.HOSTILE])
+    record = alone(target, [1, 2, 3, 4])
+    record.readings[-1].balances[HOSTILE], record.acts = -48, dict.fromkeys(target.acts, 1)
+    assert failures(record) == []
+    return record
+
+
+@pytest.mark.parametrize(("at", "caught"), [(40, True), (62, False), (66, True)])
+def test_a_call_that_fails_or_stalls_beside_the_hostile_tenant_is_caught(beside: Record, at: int, caught: bool) -> None:
+    beside.spans, beside.setbacks = [Span("outage", 50, 60)], [Setback("t", OPEN, at, at + 1, 429)]
+    assert failures(beside) == [("hostile", "t")] * caught
+
+
+@pytest.mark.parametrize(
+    ("row", "caught"),
+    [
+        (Row(4, 3 * PRICE, PRICE // 2), False),
+        (Row(4, 4 * PRICE - 1), True),
+        (Row(4, 4 * PRICE + 1), True),
+        (Row(4, 4 * PRICE, PRICE), True),
+        (Row(3, 2 * PRICE, PRICE), True),
+        (Row(5, 3 * PRICE, PRICE), True),
+    ],
+)
+def test_each_hostile_call_is_booked_exactly_or_as_an_estimate(beside: Record, row: Row, caught: bool) -> None:
+    beside.readings[-1].ledger[HOSTILE] = row
+    assert failed(beside, "ledger") == ["t, hostile"] * caught
+
+
+@pytest.mark.parametrize(("balance", "caught"), [(-4, False), (40, True)])
+def test_an_estimate_is_taken_from_the_credit(beside: Record, balance: int, caught: bool) -> None:
+    beside.readings[-1].ledger[HOSTILE], beside.readings[-1].balances[HOSTILE] = Row(4, 3 * PRICE, PRICE // 2), balance
+    assert failed(beside, "credit") == ["t, hostile"] * caught
+
+
+@pytest.mark.parametrize(("calls", "failure"), [(5, ("credit", "t, hostile")), (3, ("load", "t, hostile, overdraft"))])
+def test_credit_is_overdrawn_by_just_one_call(beside: Record, calls: int, failure: tuple[str, str]) -> None:
+    set_calls(beside, "t", range(calls), plan.HOSTILE)
+    beside.readings[-1].balances[HOSTILE] = 300 - calls * 87
+    assert failures(beside) == [failure]
+
+
+def test_a_run_without_one_of_the_hostile_acts_fails(beside: Record) -> None:
+    beside.acts["late hang-up"] = 0
+    assert failures(beside) == [("faults", "hostile, late hang-up")]
+
+
+def test_a_transport_may_refuse_only_at_the_end_of_the_load_or_for_credit() -> None:
+    late, overloaded = {"status": 429, "reason": "deadline"}, {"error": "overloaded"}
+    assert is_expected(late, 10, is_payer=False)
+    assert is_expected(late, 100, is_payer=True)
+    assert is_expected(overloaded, 0, is_payer=False)
+    assert not is_expected(late, 100, is_payer=False)
+    assert not is_expected(overloaded, 10, is_payer=True)
 
 
 def verdict(resource: Resource, value_at: Callable[[int], float], seconds: int = RUN_S) -> str:

@@ -5,9 +5,8 @@ import json
 import sys
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from functools import partial
+from functools import cache
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -15,8 +14,6 @@ from weir_client import Call, Client, Deferral, Grant, http
 from weir_client.errors import Rejected, WeirError
 
 Json = dict[str, Any]
-Connected = Callable[[], Awaitable[None]] | None
-"""What to wait for between the connection and the write."""
 
 ERRORS = {"deadline_passed": "deadline", "tenant_queue_full": "queue_full"} | {
     name: name
@@ -40,29 +37,17 @@ def call_of(command: Json) -> Call:
     return Call(fields.pop("target"), **fields)
 
 
-async def get(url: str, grant: Grant, connected: Connected) -> bytes:
-    """The whole response."""
+async def get(url: str) -> None:
     parts = urlsplit(url)
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port)
     try:
-        if connected is not None:
-            await connected()
-        path = parts.path + (f"/{grant.upstream}" if grant.upstream else "")
-        writer.write(f"GET {path} HTTP/1.1\r\nhost: {parts.netloc}\r\nconnection: close\r\n\r\n".encode())
-        return await reader.read()
+        writer.write(f"GET {parts.path} HTTP/1.1\r\nhost: {parts.netloc}\r\nconnection: close\r\n\r\n".encode())
+        await reader.read()
     finally:
         writer.close()
 
 
-async def renew(grant: Grant, waiting: asyncio.Timeout, until: float) -> None:
-    """What the guide asks of code that has waited since its grant. The end of the fleet interrupts that too."""
-    if not grant.is_current():
-        waiting.reschedule(until)
-        await grant.renew()
-        waiting.reschedule(None)
-
-
-async def run(grant: Grant, command: Json, connected: Connected = None) -> None:
+async def run(grant: Grant, command: Json) -> None:
     """The body of a scope."""
     if command.get("end") == "not_sent":
         grant.not_sent()
@@ -70,18 +55,12 @@ async def run(grant: Grant, command: Json, connected: Connected = None) -> None:
     if command.get("end") == "connection_failed":
         grant.connection_failed()
         return
-    response = await get(command["url"], grant, connected)
+    await get(command["url"] + (f"/{grant.upstream}" if grant.upstream else ""))
     if "webhook" in command:
-        await get(command["webhook"], grant, None)
+        await get(command["webhook"])
     if command.get("end") == "throw":
         raise OwnError
-    if command.get("end") == "report":
-        head, _, body = response.partition(b"\r\n\r\n")
-        status, *lines = head.decode("latin-1").split("\r\n")
-        headers = dict(line.split(": ", 1) for line in lines)
-        grant.report(int(status.split()[1]), headers, body, actual=command.get("actual"))
-    else:
-        grant.settle(**command.get("actual", {}))
+    grant.settle(**command.get("actual", {}))
 
 
 def ran(grant: Grant, command: Json) -> Json:
@@ -90,14 +69,19 @@ def ran(grant: Grant, command: Json) -> Json:
     return {"result": result, "ungated": grant.ungated, "upstream": grant.upstream, "remaining": remaining}
 
 
+@cache
+def granted_client() -> Any:
+    return http.async_granted_client(**HTTPX)
+
+
 async def post(sender: Any, url: str, command: Json) -> Json:
     """Reads the response to its end. The answer has no `body` if that breaks off."""
     headers = {"content-type": "application/json"}
-    async with sender, sender.stream("POST", url, content=command["body"], headers=headers) as response:
+    async with sender.stream("POST", url, content=command["body"], headers=headers) as response:
         answer = {"result": "answered", "status": response.status_code, "reason": response.headers.get("x-weir-reason")}
         with suppress(Exception):
             answer["body"] = (await response.aread()).decode(errors="replace")
-        return answer
+        return answer | ({"prepaid": http.grant_of(response) is None} if "cost" in command else {})
 
 
 class Driver:
@@ -105,6 +89,7 @@ class Driver:
 
     def __init__(self) -> None:
         self.tasks: dict[int, asyncio.Task[None]] = {}
+        self.gated: dict[tuple[str, str], Any] = {}
 
     async def op_open(self, command: Json) -> Json:
         names = ("token", "mode", "local_share", "ca", "cert", "key", "prepaid")
@@ -112,7 +97,7 @@ class Driver:
         if "ungated_after_ms" in command:
             options["ungated_after"] = command["ungated_after_ms"] / 1000
         self.client = Client(command["servers"], **options)
-        return {"features": ["tls", "prepaid", "report"]}
+        return {"features": ["tls", "prepaid", "transport"]}
 
     async def op_admit(self, command: Json) -> Json:
         with suppress(OwnError):
@@ -121,12 +106,13 @@ class Driver:
         return ran(grant, command)
 
     async def op_fetch(self, command: Json) -> Json:
-        call = command["call"]
-        terms = {name: call[name] for name in ("tenant", "priority", "labels")} | {
-            "max_wait": call["deadline_ms"] / 1000
-        }
-        gated = http.async_client(self.client, call["target"], provider=command["provider"], **terms, **HTTPX)
-        return await post(gated, command["url"], command)
+        call, key = command["call"], (command["call"]["target"], command["provider"])
+        if key not in self.gated:
+            self.gated[key] = http.async_client(self.client, key[0], provider=key[1], **HTTPX)
+        terms = {name: call[name] for name in ("tenant", "priority", "labels")}
+        terms |= {name: command[name] for name in ("cost", "cost_max") if name in command}
+        with http.context(**terms, max_wait=call["deadline_ms"] / 1000):
+            return await post(self.gated[key], command["url"], command)
 
     async def op_route(self, command: Json) -> Json:
         call = call_of(command)
@@ -135,7 +121,7 @@ class Driver:
             try:
                 async with self.client.admit(call) as grant:
                     url = command["urls"][grant.upstream]
-                    answer = await post(http.async_granted_client(**HTTPX), url, command)
+                    answer = await post(granted_client(), url, command)
             except Exception:
                 if grant is None or (following := grant.failover(call)) is None:
                     raise
@@ -171,7 +157,7 @@ class Driver:
                 try:
                     async with asyncio.timeout_at(until) as waiting, self.client.admit(call_of(command)) as grant:
                         waiting.reschedule(None)
-                        await run(grant, command, partial(renew, grant, waiting, until))
+                        await run(grant, command)
                     counts["sent"] += 1
                     counts["prepaid"] += grant.prepaid
                 except (WeirError, OSError) as error:

@@ -3,10 +3,21 @@
 import math
 
 from .plan import OPEN_GATEWAY, PERIOD_S, PICO_IN_MICRO, TOP_UP_MICRO_USD
-from .record import Calls, Record, Span, Stream
+from .record import Calls, Record, Span, Spell, Stream
 
 # A client in an outage notices the return of the quorum by a probe, and then resumes gradually.
 OUTAGE_END_S = 5
+
+
+def election_s(sync_s: float) -> float:
+    """The longest that a shard with a majority may be without a leader."""
+    return 3 + 10 * sync_s
+
+
+def is_disturbed(record: Record, begin: float, end: float) -> bool:
+    """Whether a fault of the cluster can explain that a call in this time was refused or slow."""
+    faults: list[Span | Spell] = [*record.during("outage", "restore", "used up", "burst"), *record.spells]
+    return any(it.begin <= end and begin <= it.end + OUTAGE_END_S for it in faults)
 
 
 def is_ungated_in(outage: Span, at: float) -> bool:

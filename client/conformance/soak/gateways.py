@@ -9,15 +9,15 @@ from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from pathlib import Path
 
-from runner import Failure
+from runner import Failure, Json
 from runner.cluster import PATIENCE_S, POLL_S, WEIR, Cluster, quoted
 from runner.envoy import status_of
 from runner.processes import free_port, kill, spawn
 
 from . import https
-from .plan import ACTUAL, OPEN_GATEWAY, OUTPUT_TOKENS_MAX, Target
+from .plan import ACTUAL, OPEN_GATEWAY, OUTPUT_TOKENS_MAX, STALL_S, Target
 from .provider import UNROUTED, RecordingProvider, path_of
-from .record import Counts, Stream
+from .record import Counts, Record, Setback, Stream
 
 FAR_REGION = "far"
 # It keeps the ungated calls of an outage few, whose charge would otherwise stop the other tenants for long.
@@ -28,6 +28,11 @@ WAIT_MAX_S = 20
 REFUSALS = (402, 429, 503)
 # It has more tokens than the provider ever bills, so that the gateway's reservation covers each call.
 PROMPT = "word " * (ACTUAL["input_tokens"] + 3)
+
+
+def chat(prompt: str, streamed: bool) -> Json:
+    messages = [{"role": "user", "content": prompt}]
+    return {"model": "large", "messages": messages, "max_tokens": OUTPUT_TOKENS_MAX, "stream": streamed}
 
 
 def route(name: str, target: Target, provider: RecordingProvider) -> str:
@@ -44,9 +49,9 @@ class Gateway:
 
     process: Process
 
-    def __init__(self, name: str, cluster: Cluster, provider: RecordingProvider) -> None:
+    def __init__(self, name: str, cluster: Cluster, provider: RecordingProvider, record: Record) -> None:
         self.name = name
-        self._cluster, self._provider = cluster, provider
+        self._cluster, self._provider, self._record = cluster, provider, record
         self._port, self._admin = free_port(), free_port()
         self._tls = https.context(cluster.credentials())
         self._key = ""
@@ -76,21 +81,31 @@ class Gateway:
                 raise Failure(f"{self.name} did not become ready")
             await asyncio.sleep(POLL_S)
 
-    async def work(self, target: Target, until: float, chance: random.Random, ungated: list[float]) -> Counts:
+    async def call(
+        self, target: Target, key: str, prompt: str, streamed: bool, wait_s: float, until: str = ""
+    ) -> https.Answer:
+        """All keys take the same route to a target. The caller hangs up when it has read `until`."""
+        path = f"/{path_of(Stream(target.name, self.name))}/chat/completions"
+        headers = f"authorization: Bearer {key}\r\nx-weir-wait-ms: {round(wait_s * 1000)}\r\n"
+        answer = await https.post(self._tls, self._port, path, chat(prompt, streamed), headers, until)
+        if "x-weir-ungated: true" in answer.text:
+            self._record.ungated.append(self._provider.now() - target.takes_s)
+        return answer
+
+    async def work(self, target: Target, until: float, chance: random.Random) -> Counts:
         """One caller, until this time of the record. Half of its calls are streams."""
-        path, sent, errors = f"/{path_of(Stream(target.name, self.name))}/chat/completions", 0, 0
-        while (left_s := until - self._provider.now()) > 0:
-            call = {"model": "large", "messages": [{"role": "user", "content": PROMPT}]}
-            options = {"max_tokens": OUTPUT_TOKENS_MAX, "stream": chance.random() < 0.5}
-            wait_ms = round(min(left_s, WAIT_MAX_S) * 1000)
-            headers = f"authorization: Bearer {self._key}\r\nx-weir-wait-ms: {wait_ms}\r\n"
-            status, text = await https.post(self._tls, self._port, path, call | options, headers)
+        sent, errors = 0, 0
+        while (begin := self._provider.now()) < until:
+            # Beside the hostile tenant each refusal counts, so the end of the load must not cause one.
+            wait_s = WAIT_MAX_S if target.acts else min(until - begin, WAIT_MAX_S)
+            status, text = await self.call(target, self._key, PROMPT, chance.random() < 0.5, wait_s)
+            end = self._provider.now()
             if status == 200 and "finish_reason" in text:
                 sent += 1
-                if "x-weir-ungated: true" in text:
-                    ungated.append(self._provider.now() - target.takes_s)
             elif status not in REFUSALS:
                 errors += 1
-                print(f"{self._provider.now():6.0f} s: {self.name} answered {text!r} for {path}", file=sys.stderr)
+                print(f"{end:6.0f} s: {self.name} answered {text!r} for {target.name}", file=sys.stderr)
+            if target.acts and (status != 200 or end - begin > STALL_S):
+                self._record.setbacks.append(Setback(target.name, self.name, begin, end, status))
             await asyncio.sleep(PAUSE_S)
         return Counts(sent, errors)

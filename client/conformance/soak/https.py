@@ -25,8 +25,11 @@ def context(credentials: Mapping[str, str]) -> ssl.SSLContext:
     return tls
 
 
-async def post(tls: ssl.SSLContext, port: int, path: str, fields: Json, headers: str = "") -> Answer:
-    """Sends JSON to a port of loopback, on a connection of its own. `headers` are further lines for the head."""
+async def post(tls: ssl.SSLContext, port: int, path: str, fields: Json, headers: str = "", until: str = "") -> Answer:
+    """Sends JSON to a port of loopback, on a connection of its own. `headers` are further lines for the head.
+
+    With `until`, it hangs up as soon as it has read that text.
+    """
     body = json.dumps(fields)
     head = f"POST {path} HTTP/1.1\r\nhost: 127.0.0.1:{port}\r\nconnection: close\r\n{headers}"
     head += f"content-type: application/json\r\ncontent-length: {len(body)}\r\n\r\n"
@@ -35,7 +38,9 @@ async def post(tls: ssl.SSLContext, port: int, path: str, fields: Json, headers:
             reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=tls)
             try:
                 writer.write((head + body).encode())
-                text = (await reader.read()).decode(errors="replace")
+                text = ""
+                while not (until and until in text) and (part := await reader.read(1 << 16)):
+                    text += part.decode(errors="replace")
                 return Answer(int(text[9:12] or 0), text)
             finally:
                 writer.close()

@@ -6,15 +6,17 @@ from itertools import pairwise
 from typing import assert_never
 
 from . import flatness, money, windows
-from .excuses import gated, may_be_ungated, seconds_at_work, seconds_in_debt
-from .plan import CROWD, ENVOY, OPEN_GATEWAY, PERIOD_S, TRUST_ABOVE_S, Cap, Target
-from .record import Calls, Counts, Finding, Record, Stream
+from .excuses import gated, is_disturbed, may_be_ungated, seconds_at_work, seconds_in_debt
+from .plan import CROWD, ENVOY, HOSTILE, NODES, OPEN_GATEWAY, PERIOD_S, STALL_S, TRUST_ABOVE_S, Cap, Target
+from .record import Calls, Counts, Finding, Record, Spell, Stream
 
 # A tenant's own limit counts starts, and the provider sees arrivals, which are later by the reply window and the send
 # spread. Limits that the provider enforces get no such allowance.
 START_LAG_S = 1.0
 # An overloaded node raises the reply window to 2 s, to which the send spread adds. That outlasts a burst for a while.
 OVERLOADED_START_LAG_S = 2.25
+# A grant's answer waits for the sync that is under way, and then for its own.
+SYNCS_OF_A_GRANT = 2
 # A leader reads the wall clock once a minute, and NTP may slew it by 30 ms in between. A start may also be granted a
 # horizon of 30 ms ahead.
 RESET_LEAD_S = 0.06
@@ -28,9 +30,10 @@ PREPAID_MIN = 0.5
 
 
 def start_lag(record: Record) -> windows.Lag:
-    """Goes by the injected bursts, and not by the reply windows that Weir names."""
-    bursts = [(it.begin, it.end + PERIOD_S) for it in record.during("burst")]
-    return lambda at: OVERLOADED_START_LAG_S if any(begin <= at <= end for begin, end in bursts) else START_LAG_S
+    """Goes by the injected faults, and not by the reply windows that Weir names."""
+    lags = [(it.begin, it.end, OVERLOADED_START_LAG_S) for it in record.during("burst")]
+    lags += [(it.begin, it.end, START_LAG_S + SYNCS_OF_A_GRANT * it.sync_s) for it in record.spells]
+    return lambda at: max((lag for begin, end, lag in lags if begin <= at <= end + PERIOD_S), default=START_LAG_S)
 
 
 def peak_of(cap: Cap, calls: Calls, workers: int, lag: windows.Lag) -> windows.Peak:
@@ -135,6 +138,24 @@ def progress(record: Record, target: Target, stream: Stream, begin: float = 0) -
     return Finding.of("progress", ", ".join(stream), longest <= most_s, detail)
 
 
+def served_on_slow_disks(record: Record, spell: Spell) -> Finding:
+    """Each target and each caller is served between the kill and the end of the spell. Earlier grants do not count."""
+    since = max((it.at for it in record.kills if spell.begin <= it.at <= spell.end), default=spell.begin) + START_LAG_S
+    streams = [Stream(it.name, tenant) for it in record.targets if it.name != CROWD for tenant in it.tenants]
+    served = {name for it in streams if any(since < at <= spell.end for at in record.calls[it].arrived) for name in it}
+    unserved = sorted({name for it in streams for name in it} - served - {HOSTILE})
+    detail = f"with syncs of {spell.sync_s} s, from {since:.1f} to {spell.end:.1f} s: "
+    detail += f"no call of {', '.join(unserved)}" if unserved else "all were served"
+    return Finding.of("progress", "slow disks", not unserved, detail)
+
+
+def beside_hostile(record: Record, target: Target) -> Finding:
+    own = [it for it in record.setbacks if it.target == target.name and not is_disturbed(record, it.begin, it.end)]
+    detail = f"{len(own)} calls of other tenants have failed or taken more than {STALL_S} s"
+    detail += "".join(f"; {it.tenant} got {it.status} from {it.begin:.1f} to {it.end:.1f} s" for it in own[:1])
+    return Finding.of("hostile", target.name, not own, detail)
+
+
 def client(record: Record, target: Target, stream: Stream) -> Iterator[Finding]:
     """Drivers wait for longer than an outage lasts, so no call may fail."""
     counts, arrived, subject = (
@@ -177,8 +198,15 @@ def faults(record: Record) -> Iterator[Finding]:
         met = sum(it > 0 for it in record.refusals)
         detail = f"nodes refused {sum(record.refusals)} asks, in {met} of {len(record.refusals)} bursts (at least 1)"
         yield Finding.of("faults", "overload", met > 0, detail)
+        spells = [it for it in record.spells if it.nodes == NODES]
+        met = sum(any(it.begin < kill.at < it.end and kill.led for kill in record.kills) for it in spells)
+        detail = f"{len(spells)} of {len(record.spells)} spells slowed all nodes, {met} at a leader's kill (at least 1)"
+        yield Finding.of("faults", "slow disks", met > 0, detail)
         detail = f"{record.block_starts} calls started on a block (at least 1)"
         yield Finding.of("load", "edge node", record.block_starts > 0, detail)
+    for act in sorted({act for it in record.targets for act in it.acts}):
+        times = record.acts.get(act, 0)
+        yield Finding.of("faults", f"{HOSTILE}, {act}", times > 0, f"it took hold {times} times (at least 1)")
 
 
 def early_failures(record: Record, begin: float) -> list[Finding]:
@@ -187,7 +215,11 @@ def early_failures(record: Record, begin: float) -> list[Finding]:
     for target in record.targets:
         findings += (it for it in caps(record, target) if it.check == "cap")
         if target.name != CROWD:
-            findings += (progress(record, target, Stream(target.name, it), begin) for it in target.tenants)
+            findings += (
+                progress(record, target, Stream(target.name, it), begin) for it in target.tenants if it != HOSTILE
+            )
+        if target.acts:
+            findings.append(beside_hostile(record, target))
     return [it for it in findings if it.verdict == "failed"]
 
 
@@ -195,9 +227,12 @@ def judge(record: Record) -> list[Finding]:
     is_whole = record.broke_off is None
     findings = list(faults(record)) if is_whole else [Finding("run", "broke off", "failed", str(record.broke_off))]
     findings.append(ungated(record))
+    findings += (served_on_slow_disks(record, it) for it in record.spells)
     for target in record.targets:
         findings += caps(record, target)
-        for stream in (Stream(target.name, it) for it in target.tenants):
+        if target.acts:
+            findings.append(beside_hostile(record, target))
+        for stream in (Stream(target.name, it) for it in target.tenants if it != HOSTILE):
             if target.name != CROWD:
                 findings.append(progress(record, target, stream))
             if is_whole and stream.tenant != ENVOY:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from .excuses import gated
-from .plan import PICO_IN_MICRO, TOP_UP_MICRO_USD, Target, dollars
+from .plan import HOSTILE, PICO_IN_MICRO, TOP_UP_MICRO_USD, Target, dollars
 from .record import Finding, Reading, Record, Row, Stream
 
 # Below this part of what it has paid, a tenant has not put its credit to the test.
@@ -26,6 +26,12 @@ def top_ups(record: Record, stream: Stream) -> list[float]:
     return sorted(it.at for it in record.top_ups if (it.target, it.tenant) == stream)
 
 
+def covers(booked: Row, amounts: list[int]) -> bool:
+    """For the hostile tenant, whose calls are settled exactly or marked as estimates. Free errors need no booking."""
+    has_each_call = sum(it > 0 for it in amounts) <= booked.calls <= len(amounts)
+    return has_each_call and (booked.settled < sum(amounts) if booked.estimated else booked.settled == sum(amounts))
+
+
 def ledger(record: Record, target: Target, reading: Reading) -> Iterator[Finding]:
     when = f"at {reading.at:.0f} s: "
     for tenant in sorted({*target.tenants, *(it.tenant for it in reading.ledger if it.target == target.name)}):
@@ -33,7 +39,8 @@ def ledger(record: Record, target: Target, reading: Reading) -> Iterator[Finding
         amounts = invoice(record, stream, reading.at)
         booked, due = reading.ledger.get(stream, Row(0, 0)), Row(len(amounts), sum(amounts))
         detail = described(booked) + ("" if booked == due else f", but the provider billed {described(due)}")
-        yield Finding.of("ledger", ", ".join(stream), booked == due, when + detail)
+        holds = covers(booked, amounts) if tenant == HOSTILE else booked == due
+        yield Finding.of("ledger", ", ".join(stream), holds, when + detail)
     # Each would be booked when it expires.
     left = reading.open_grants[target.name]
     yield Finding.of("ledger", target.name, left == 0, f"{when}{left} grants left open")
@@ -46,13 +53,16 @@ def balance(record: Record, target: Target, stream: Stream, reading: Reading) ->
     paid = target.first_credit(stream.tenant) + payments * TOP_UP_MICRO_USD
     least = paid - sum(-(-it // PICO_IN_MICRO) for it in amounts)
     most = paid + -sum(amounts) // PICO_IN_MICRO if target.prepaid else least
+    if stream.tenant == HOSTILE and (row := reading.ledger.get(stream, Row(0, 0))).estimated:
+        most = paid + -(row.settled + row.estimated) // PICO_IN_MICRO
+        least = most - row.calls
     found, due = reading.balances[stream], f"{least}" + (f" to {most}" if most != least else "")
     detail = f"at {reading.at:.0f} s: a balance of {found} millionths of a dollar ({due} are due)"
     return Finding.of("credit", ", ".join(stream), least <= found <= most, detail)
 
 
 def never_overdrawn(record: Record, target: Target, stream: Stream) -> Iterator[Finding]:
-    """Calls reserve their upper bounds. What was spent after the backup can be spent again after the restore."""
+    """An `overdraft` allows for one call. What was spent after the backup can be spent again after the restore."""
     calls, subject = gated(record, stream), ", ".join(stream)
     changes = [(at, TOP_UP_MICRO_USD * PICO_IN_MICRO) for at in top_ups(record, stream)]
     paid = target.first_credit(stream.tenant) * PICO_IN_MICRO + sum(it for _, it in changes)
@@ -65,7 +75,10 @@ def never_overdrawn(record: Record, target: Target, stream: Stream) -> Iterator[
         left += change
         lowest = min(lowest, (left, at))
     amount = ("-" if lowest[0] < 0 else "") + dollars(abs(lowest[0] // PICO_IN_MICRO))
-    yield Finding.of("credit", subject, lowest[0] >= 0, f"its lowest balance was {amount}, at {lowest[1]:.1f} s")
+    floor = -max(calls.billed, default=0) if target.overdraft else 0
+    yield Finding.of("credit", subject, lowest[0] >= floor, f"its lowest balance was {amount}, at {lowest[1]:.1f} s")
+    if target.overdraft:
+        yield Finding.of("load", f"{subject}, overdraft", lowest[0] < 0, f"its lowest balance was {amount} (below $0)")
     spent = sum(record.calls[stream].billed) / paid
     yield Finding.of("load", subject, spent >= SPENT_MIN, f"{spent:.0%} of its credit (at least {SPENT_MIN:.0%})")
 

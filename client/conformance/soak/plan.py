@@ -5,10 +5,14 @@ from typing import Literal, NamedTuple
 
 from runner import Json
 
+NODES = 3
 ENVOY = "envoy"
 # In an outage one gateway lets its calls through, and the other holds them. That one is in a region of its own.
 OPEN_GATEWAY, FAR_GATEWAY = GATEWAYS = ("open-gateway", "far-gateway")
 CROWD = "crowd"
+HOSTILE = "hostile"
+# A call beside that tenant may wait for an election, but for nothing that takes longer than this.
+STALL_S = 5
 PERIOD_S = 10
 # A restore treats limits up to this period as used up. A longer wait would take up most of a short run.
 TRUST_ABOVE_S = 20
@@ -31,6 +35,10 @@ PICO_IN_MICRO = 10**6
 PRICES = 'prices.model.large = { input_tokens = "1.234567", output_tokens = "10.000001" }'
 LATER_PRICES = 'prices.model.large = { input_tokens = "1.500003", output_tokens = "7.654321" }'
 WEST_PRICES = 'prices.model.large = { input_tokens = "0.900007", output_tokens = "8.000009" }'
+
+Act = Literal[
+    "echoed words", "server error", "billing error", "huge prompt", "parallel calls", "early hang-up", "late hang-up"
+]
 
 
 class Cap(NamedTuple):
@@ -74,6 +82,10 @@ class Target(NamedTuple):
     credit: bool = False
     payers: Sequence[str] = []
     """The tenants whose calls wait for each top-up."""
+    overdraft: bool = False
+    """Of the credit, which then refuses calls in place of holding them."""
+    acts: Sequence[Act] = []
+    """What the hostile tenant does to the target."""
 
     @property
     def upstreams(self) -> list[str]:
@@ -101,6 +113,7 @@ class Target(NamedTuple):
         if self.credit:
             own = ", ".join(f'"{it}" = "{dollars(TOP_UP_MICRO_USD)}"' for it in self.payers)
             keys = f'each = "tenant", kind = "fixed", per = "never", cap = "{dollars(AMPLE_MICRO_USD)}"'
+            keys += ", overdraft = true, queue_max = 0, refuse_with = 402" if self.overdraft else ""
             limits.append(f'{{ name = "credit", {keys}, caps = {{ {own} }} }}')
         weights = ", ".join(f'"{it}" = {PAYER_WEIGHT}' for it in self.payers)
         prices = LATER_PRICES if repriced and self.changes else PRICES
@@ -108,7 +121,7 @@ class Target(NamedTuple):
             [[target]]
             name = "{self.name}"
             send_spread = "{SEND_SPREAD_MS}ms"
-            estimate = "reserve"
+            {"" if self.overdraft else 'estimate = "reserve"'}
             priority = [{{ name = "interactive", weight = 1 }}]
             limit = [{", ".join(limits)}]
             tenant_weights = {{ {weights} }}
@@ -196,3 +209,22 @@ def lender(client: str) -> Target:
     """It adds 25 calls a second. While calls wait, a smaller cap would leave no block for the far gateway's region."""
     sliding = Cap("sliding", "sliding", 250)
     return Target("lender", [client, FAR_GATEWAY], [sliding], workers=8, takes_s=0.25, priced=False)
+
+
+def shared() -> list[Target]:
+    """The gateways' usual callers share these with the hostile tenant. They alone would never have to wait.
+
+    There are three, since a billing error holds the tenant that has met it, and a huge prompt would end its credit.
+    """
+    calls = Cap("sliding", "sliding", 400, binds=False)
+    tokens = f'{{ dimension = "tokens", cap = 400_000, per = "{PERIOD_S}s" }}'
+    base = Target("", [*GATEWAYS, HOSTILE], [calls], 'provider = "any"', workers=1)
+    return [
+        base._replace(name="shared/errors", acts=["echoed words", "server error", "billing error"]),
+        base._replace(
+            name="shared/tokens", limits=[limit(calls), tokens], acts=["huge prompt", "early hang-up", "late hang-up"]
+        ),
+        base._replace(
+            name="shared/credit", credit=True, payers=[HOSTILE], overdraft=True, acts=["parallel calls", "late hang-up"]
+        ),
+    ]

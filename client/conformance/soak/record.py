@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from itertools import compress
 from typing import Literal, NamedTuple
 
-from .plan import Target
+from .plan import Act, Target
 
 
 class Stream(NamedTuple):
@@ -98,6 +98,26 @@ class Kill(NamedTuple):
     """The shards that the node led."""
 
 
+class Spell(NamedTuple):
+    """A time in which every sync of every node takes `sync_s`."""
+
+    begin: float
+    end: float
+    sync_s: float
+    nodes: int
+    """How many have had such a sync."""
+
+
+class Setback(NamedTuple):
+    """A call beside the hostile tenant that has failed, or has taken too long."""
+
+    target: str
+    tenant: str
+    begin: float
+    end: float
+    status: int
+
+
 class Stall(NamedTuple):
     """A time in which the provider did not run."""
 
@@ -138,6 +158,10 @@ class Record:
     """When the calls arrived that a gateway has let through without a decision."""
     refusals: list[int] = field(default_factory=list)
     """How many asks the nodes have refused for overload, in each burst."""
+    spells: list[Spell] = field(default_factory=list)
+    acts: dict[Act, int] = field(default_factory=dict)
+    """How often each act of the hostile tenant has taken hold."""
+    setbacks: list[Setback] = field(default_factory=list)
     block_starts: int = 0
     """The calls that the edge node has started on its blocks."""
     samples: defaultdict[Gauge, list[Sample]] = field(default_factory=lambda: defaultdict(list))

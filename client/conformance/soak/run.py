@@ -13,9 +13,11 @@ from runner.driver import Program
 from runner.envoy import closed_with_tls, start_envoy
 
 from . import mix, plan
+from .disks import Disks
 from .faults import strike
 from .flatness import HISTORY_ROWS_MIB
 from .gateways import FAR_REGION, Gateway
+from .hostile import Hostile
 from .load import Load, having, open_clients
 from .operator import Operator
 from .record import Record
@@ -38,17 +40,22 @@ class Settings(NamedTuple):
     seed: int
 
 
-async def set_up(stack: AsyncExitStack, directory: Path, programs: Sequence[Program], settings: Settings) -> Rig:
-    cluster = Cluster(directory, 3, shards=SHARDS, tls=True, settings=NODE_SETTINGS, region="home")
+async def set_up(
+    stack: AsyncExitStack, directory: Path, programs: Sequence[Program], settings: Settings, disks: Disks
+) -> Rig:
+    cluster = Cluster(directory, plan.NODES, shards=SHARDS, tls=True, settings=NODE_SETTINGS, region="home")
     stack.push_async_callback(cluster.close)
+    cluster.program = [*disks.prefix, *cluster.program]
     await cluster.start()
-    # The gateways' keys count only under access control. All others have the one certificate.
+    # The gateways' keys count only under access control. All others are the one principal.
     await cluster.ctl("access", "set", "worker", "--roles", "client,cluster-admin", "--certificates", "worker")
     await cluster.ctl("access", "enable")
-    clients = await open_clients(stack, directory, programs, {"servers": cluster.servers, **cluster.credentials()})
+    token = (await cluster.ctl("access", "token", "worker"))["token"]
+    options = {"servers": cluster.servers, "token": token, **cluster.credentials()}
+    clients = await open_clients(stack, directory, programs, options)
     if lacking := clients.keys() - having(clients, "tls"):
         raise Failure(f"the driver {min(lacking)} lacks the feature tls, which client/conformance/README.md describes")
-    for feature in ("prepaid", "report"):
+    for feature in ("prepaid", "transport"):
         if not having(clients, feature):
             raise Failure(f"no driver has the feature {feature}; add Python's")
     names = list(clients)
@@ -56,6 +63,7 @@ async def set_up(stack: AsyncExitStack, directory: Path, programs: Sequence[Prog
     targets += [
         plan.crowd(names),
         plan.lender(names[0]),
+        *plan.shared(),
         *mix.targets(names, having(clients, "prepaid"), settings.seed),
     ]
     await cluster.apply("".join(it.policy() for it in targets))
@@ -66,8 +74,9 @@ async def set_up(stack: AsyncExitStack, directory: Path, programs: Sequence[Prog
     load = Load(clients, provider, record)
     load.envoy_port = await start_envoy(stack, directory, cluster, provider, closed_with_tls(cluster.credentials()))
     for name in plan.GATEWAYS:
-        load.gateways[name] = Gateway(name, cluster, provider)
+        load.gateways[name] = Gateway(name, cluster, provider, record)
         await load.gateways[name].start(stack, directory, targets)
+    load.hostile = Hostile((await cluster.ctl("key", "create", plan.HOSTILE))["secret"], provider, record)
     return Rig(directory, cluster, provider, load, record)
 
 
@@ -83,7 +92,8 @@ async def lose_and_restore(rig: Rig, operator: Operator) -> None:
 
 async def soak(stack: AsyncExitStack, directory: Path, programs: Sequence[Program], settings: Settings) -> None:
     """Leaves the logs in `directory`, and also the record once the load has begun."""
-    rig = await set_up(stack, directory, programs, settings)
+    disks = Disks(directory)
+    rig = await set_up(stack, directory, programs, settings, disks)
     cluster, load, operator = rig.cluster, rig.load, Operator(rig)
     processes = {name: it.driver.process for name, it in load.clients.items()}
     processes |= {name: it.process for name, it in load.gateways.items()}
@@ -99,6 +109,6 @@ async def soak(stack: AsyncExitStack, directory: Path, programs: Sequence[Progra
             await cluster.add_edge(EDGE, FAR_REGION, via=SURVIVOR)
             group.create_task(operator.change_caps(settings.seconds))
             group.create_task(take_samples(cluster, processes, rig.provider.port, rig.record, begin))
-            await strike(rig, RESTORE_S, settings.kill_every_s)
+            await strike(rig, disks, RESTORE_S, settings.kill_every_s)
         rig.record.block_starts = await cluster.counted("weir_starts_total", 'source="block"')
         await rig.finish()

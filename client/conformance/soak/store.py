@@ -7,7 +7,7 @@ from pathlib import Path
 from runner import Json
 
 from .plan import Cap, Target
-from .record import Calls, Counts, Gauge, Kill, Reading, Record, Row, Sample, Span, Stall, Stream, TopUp
+from .record import Calls, Counts, Gauge, Kill, Reading, Record, Row, Sample, Setback, Span, Spell, Stall, Stream, TopUp
 
 
 def save(record: Record, file: Path) -> None:
@@ -47,6 +47,8 @@ def load(file: Path) -> Record:
         "readings": [reading_of(it) for it in saved["readings"]],
         "top_ups": [TopUp(*it) for it in saved["top_ups"]],
         "spans": [Span(*it) for it in saved["spans"]],
+        "spells": [Spell(*it) for it in saved["spells"]],
+        "setbacks": [Setback(*it) for it in saved["setbacks"]],
         "samples": defaultdict(list, {Gauge(*key): [Sample(*it) for it in each] for key, each in saved["samples"]}),
         "reused_log": set(saved["reused_log"]),
         "envoy_statuses": dict(saved["envoy_statuses"]),

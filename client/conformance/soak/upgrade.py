@@ -159,7 +159,7 @@ async def upgrade(
     rig = Rig(directory, cluster, provider, Load(clients, provider, record), record)
     if old.level >= CREDIT_LEVEL:
         # It is a client like the others, so it stays at its release.
-        rig.load.gateways[GATEWAY] = Gateway(GATEWAY, cluster, provider)
+        rig.load.gateways[GATEWAY] = Gateway(GATEWAY, cluster, provider, record)
         await rig.load.gateways[GATEWAY].start(stack, directory, record.targets, old.program)
     with saving(record, directory / RECORD, provider.begin()):
         await play(rig, old)

@@ -34,6 +34,8 @@ type command struct {
 	Webhook        string            `json:"webhook"`
 	Body           string            `json:"body"`
 	Provider       string            `json:"provider"`
+	Cost           weir.Units        `json:"cost"`
+	CostMax        weir.Units        `json:"cost_max"`
 	End            string            `json:"end"`
 	Actual         weir.Units        `json:"actual"`
 	Ticket         weir.Ticket       `json:"ticket"`
@@ -58,9 +60,8 @@ type command struct {
 type answer map[string]any
 
 type driver struct {
-	client   *weir.Client
-	provider http.Client
-	aborts   sync.Map // by seq, what interrupts a command
+	client *weir.Client
+	aborts sync.Map // by seq, what interrupts a command
 
 	mu     sync.Mutex
 	output *json.Encoder
@@ -70,7 +71,6 @@ var errThrown = errors.New("thrown on purpose")
 
 func main() {
 	d := &driver{output: json.NewEncoder(os.Stdout)}
-	d.provider.Transport = &http.Transport{MaxIdleConnsPerHost: 1024}
 	for input := json.NewDecoder(os.Stdin); ; {
 		var next command
 		if err := input.Decode(&next); err == io.EOF {
@@ -116,13 +116,13 @@ func (d *driver) carryOut(ctx context.Context, c *command) (result answer, err e
 			UngatedAfter: time.Duration(c.UngatedAfterMs) * time.Millisecond,
 			CAFile:       c.CA, CertFile: c.Cert, KeyFile: c.Key,
 		})
-		result["features"] = []string{"tls"}
+		result["features"] = []string{"tls", "transport"}
 	case "admit":
 		err = d.client.Do(ctx, c.call(), d.sender(c, result))
 	case "fetch":
-		terms := weir.Terms{Tenant: c.Call.Tenant, Priority: c.Call.Priority, Labels: c.Call.Labels}
+		terms := weir.Terms{Tenant: c.Call.Tenant, Priority: c.Call.Priority, Labels: c.Call.Labels, Cost: c.Cost, CostMax: c.CostMax}
 		terms.MaxWait = time.Duration(c.Call.DeadlineMs) * time.Millisecond
-		gate := &weir.Transport{Client: d.client, Target: c.Call.Target, Base: d.provider.Transport, Provider: c.Provider, Terms: terms}
+		gate := &weir.Transport{Client: d.client, Target: c.Call.Target, Provider: c.Provider, Terms: terms}
 		return post(ctx, gate, c.URL, c.Body)
 	case "route":
 		return d.route(ctx, c)
@@ -192,7 +192,7 @@ func (d *driver) sender(c *command, result answer) func(*weir.Grant) error {
 			remaining[it.Limit] = it.Remaining
 		}
 		result["remaining"] = remaining
-		response, err := d.provider.Get(url)
+		response, err := http.Get(url)
 		if err != nil {
 			return err
 		}
@@ -201,7 +201,7 @@ func (d *driver) sender(c *command, result answer) func(*weir.Grant) error {
 			return err
 		}
 		if c.Webhook != "" {
-			_, err := d.provider.Get(c.Webhook)
+			_, err := http.Get(c.Webhook)
 			return err
 		}
 		if c.End == "throw" {
@@ -236,7 +236,7 @@ func (d *driver) route(ctx context.Context, c *command) (result answer, err erro
 		var granted *weir.Grant
 		err = d.client.Do(ctx, call, func(grant *weir.Grant) (err error) {
 			granted = grant
-			result, err = post(ctx, grant.Transport(d.provider.Transport), c.URLs[grant.Upstream()], c.Body)
+			result, err = post(ctx, grant.Transport(nil), c.URLs[grant.Upstream()], c.Body)
 			return err
 		})
 		if granted == nil {

@@ -1,14 +1,9 @@
 /** The driver of this package for the conformance suite. client/conformance/README.md has the protocol. */
 
-import { once } from "node:events";
 import { readFileSync } from "node:fs";
-import { request as plainRequest, type IncomingMessage } from "node:http";
-import { Agent, request } from "node:https";
-import type { Socket } from "node:net";
 import { createInterface } from "node:readline";
-import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
-import { createSecureContext } from "node:tls";
+import { setDefaultCACertificates } from "node:tls";
 import { DeniedError, InvalidError, Weir, WeirError, type Call, type Grant, type Mode, type Units } from "weir-client";
 
 interface Command {
@@ -17,8 +12,6 @@ interface Command {
   servers?: string[];
   token?: string;
   ca?: string;
-  cert?: string;
-  key?: string;
   mode?: Mode;
   ungated_after_ms?: number;
   local_share?: number;
@@ -28,6 +21,8 @@ interface Command {
   webhook?: string;
   body: string;
   provider?: string;
+  cost?: Units;
+  cost_max?: Units;
   end?: "settle" | "throw" | "not_sent" | "connection_failed";
   actual?: Units;
   ticket?: string;
@@ -50,63 +45,28 @@ function callOf({ call }: Command): Call {
   return { target, tenant, priority, cost, labels, id, upstreams, avoid, affinity, ...renamed };
 }
 
-/** The global `fetch` cannot present a certificate. This one does, for requests such as the client makes. */
-function fetchWithTls(command: Command): typeof fetch {
-  const [ca, cert, key] = [command.ca, command.cert, command.key].map((file) => file && readFileSync(file));
-  // Node would otherwise parse the files again for each connection, and stall when a crowd connects.
-  const agent = new Agent({ keepAlive: true, secureContext: createSecureContext({ ca, cert, key }) });
-  return async (url, init) => {
-    const { method, headers, body, signal } = init as RequestInit & { body?: string; signal: AbortSignal };
-    const options = { agent, method, signal, headers: Object.fromEntries(new Headers(headers)) };
-    const response = await new Promise<IncomingMessage>((resolve, reject) => {
-      request(url as string, options, resolve)
-        .on("error", reject)
-        .end(body);
-    });
-    return new Response(await text(response), { status: response.statusCode ?? 0 });
-  };
-}
-
 function open(command: Command): Answer {
   const { servers, token, mode, ca } = command;
+  // As NODE_EXTRA_CA_CERTS does. The global `fetch` presents no certificate, so the token is the credential.
+  if (ca) setDefaultCACertificates([readFileSync(ca, "utf8")]);
   weir = new Weir({
     servers: ca ? servers?.map((it) => `https://${it}`) : servers,
-    fetch: ca ? fetchWithTls(command) : undefined,
     token,
     mode,
     ungatedAfterMs: command.ungated_after_ms,
     localShare: command.local_share,
   });
-  return { result: "ok", features: ["tls"] };
+  return { result: "ok", features: ["tls", "transport"] };
 }
 
-/** Sends `GET url` and reads the response. `connected` is awaited between the connection and the write. */
-async function get(url: string, grant: Grant, connected?: () => Promise<void>): Promise<void> {
-  const call = plainRequest(url);
-  const prepare = async (): Promise<void> => {
-    const [socket] = (await once(call, "socket")) as [Socket];
-    if (socket.connecting) await once(socket, "connect");
-    await connected?.();
-    if (grant.upstream !== undefined) call.path += `/${grant.upstream}`;
-    call.end();
-  };
-  try {
-    const [[response]] = (await Promise.all([once(call, "response"), prepare()])) as [[IncomingMessage], unknown];
-    await text(response);
-  } catch (error) {
-    call.destroy();
-    throw error;
-  }
-}
-
-async function send(grant: Grant, command: Command, connected?: () => Promise<void>): Promise<Answer> {
+async function send(grant: Grant, command: Command): Promise<Answer> {
   const { url, end, actual, webhook } = command;
   if (end === "not_sent" || end === "connection_failed") {
     if (end === "not_sent") grant.notSent();
     else grant.connectionFailed();
     return { result: "not_sent", ungated: grant.ungated, upstream: grant.upstream };
   }
-  await get(url, grant, connected);
+  await (await fetch(grant.upstream === undefined ? url : `${url}/${grant.upstream}`)).text();
   if (webhook) await fetch(webhook);
   const { ungated, upstream } = grant;
   const remaining = Object.fromEntries(grant.remaining.map((it) => [it.limit, it.remaining]));
@@ -123,9 +83,9 @@ async function post(send: typeof fetch, url: string, { body }: Command, signal: 
   return { result: "answered", status, reason, body: await response.text().catch(() => undefined) };
 }
 
-function gated({ call, provider }: Command): typeof fetch {
+function gated({ call, provider, cost, cost_max: costMax }: Command): typeof fetch {
   const { target, tenant, priority, labels } = call;
-  return weir.fetch({ target, tenant, priority, labels, provider, deadlineMs: call.deadline_ms });
+  return weir.fetch({ target, tenant, priority, labels, provider, cost, costMax, deadlineMs: call.deadline_ms });
 }
 
 async function route(command: Command, signal: AbortSignal): Promise<Answer> {
@@ -145,7 +105,7 @@ async function fleet(command: Command): Promise<Answer> {
   const loop = async (): Promise<void> => {
     while (!signal.aborted) {
       try {
-        await weir.run(callOf(command), (grant) => send(grant, command, () => grant.renew({ signal })), { signal });
+        await weir.run(callOf(command), (grant) => send(grant, command), { signal });
         counts.sent++;
       } catch (error) {
         if (error === signal.reason) return;
