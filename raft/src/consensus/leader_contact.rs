@@ -1,6 +1,5 @@
 //! When a follower last heard from a leader, and of a transfer.
 
-use crate::NodeId;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -11,14 +10,14 @@ use tokio::time::Instant;
 pub(crate) struct LeaderContact {
     last: Arc<Mutex<Option<Instant>>>,
     transfer: Arc<Mutex<Option<(Instant, u64)>>>,
-    handover: Arc<Mutex<Option<Handover>>>,
+    choice: Arc<Mutex<Option<Choice>>>,
 }
 
-/// A transfer of leadership to this node.
+/// An operator's choice of this node as the leader of a term.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Handover {
-    pub(crate) from: NodeId,
-    pub(crate) at: Instant,
+struct Choice {
+    term: u64,
+    at: Instant,
 }
 
 impl LeaderContact {
@@ -42,18 +41,16 @@ impl LeaderContact {
             Some((Instant::now(), term));
     }
 
-    /// A leader hands over to this node.
-    pub(crate) fn handed_over(&self, from: NodeId) {
+    /// An operator has chosen this node to lead in `term`.
+    pub(crate) fn choose(&self, term: u64) {
         let at = Instant::now();
-        *self.handover.lock().unwrap_or_else(PoisonError::into_inner) = Some(Handover { from, at });
+        *self.choice.lock().unwrap_or_else(PoisonError::into_inner) = Some(Choice { term, at });
     }
 
-    /// The last handover, unless it was taken before.
-    pub(crate) fn take_handover(&self) -> Option<Handover> {
-        self.handover
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take()
+    /// When this node was chosen to lead in `term`, unless that was taken before.
+    pub(crate) fn take_choice(&self, term: u64) -> Option<Instant> {
+        let mut choice = self.choice.lock().unwrap_or_else(PoisonError::into_inner);
+        choice.take_if(|it| it.term == term).map(|it| it.at)
     }
 
     /// When a transfer last began, and in which term.

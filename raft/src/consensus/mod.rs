@@ -43,6 +43,8 @@ pub(crate) mod state_machine;
 pub(crate) mod supervisor;
 mod transfer;
 
+pub(crate) use self::transfer::TransferReason;
+
 use crate::consensus::election::Election;
 use crate::consensus::evidence::Evidence;
 use crate::consensus::leader_contact::LeaderContact;

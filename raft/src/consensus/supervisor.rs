@@ -1,7 +1,7 @@
 //! Supervises one group: publishes its leader, moves its replicas and a misplaced lead, detects a dead core.
 
-use crate::consensus::Consensus;
 use crate::consensus::leader_balance::{Balance, Check, Losses};
+use crate::consensus::{Consensus, TransferReason};
 use crate::limits::{MOVE_CHECK_EVERY, SILENCE_LEASES, SUPERVISE_EVERY, SYNC_SLOW};
 use crate::membership::catalog::CatalogHandle;
 use crate::membership::placement::mover::Mover;
@@ -181,19 +181,13 @@ impl Supervisor {
             .send_if_modified(|current| std::mem::replace(current, now) != now);
     }
 
-    /// True if this node was given the lead since the last check by choice: both the giver and the preferred leader could have
-    /// led from before the transfer until now.
+    /// True once in a term that this node leads by an operator's choice, unless the preferred leader has been away since that.
     fn take_deliberate_transfer(&self, preferred: Option<NodeId>) -> bool {
-        let Some(handover) = self.group.contact().take_handover() else {
-            return false;
-        };
-        let peer_view = self.group.connections().peer_view();
-        let mut nodes = preferred.into_iter().chain([handover.from]);
-        nodes.all(|node| {
-            peer_view
-                .available_since(node)
-                .is_some_and(|since| since <= handover.at)
-        })
+        let group = &self.group;
+        let term = group.leads().then(|| group.metrics().current_term);
+        let chosen_at = term.and_then(|term| group.contact().take_choice(term));
+        let since = preferred.and_then(|it| group.connections().peer_view().available_since(it));
+        chosen_at.zip(since).is_some_and(|(at, since)| since <= at)
     }
 
     async fn rebalance(
@@ -225,7 +219,7 @@ impl Supervisor {
             ready_checks: losses.ready_checks(),
         };
         if let (true, Some(to)) = (balance.check(check), elsewhere)
-            && let Err(error) = group.transfer(to).await
+            && let Err(error) = group.transfer(to, TransferReason::Routine).await
         {
             tracing::info!(target: LOG, shard = group.id().shard(), %error, "leadership not transferred to the preferred node");
         }

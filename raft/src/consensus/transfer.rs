@@ -11,9 +11,22 @@ use openraft::raft::TransferLeaderError;
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// Why the lead is transferred. The giver says so, since gossip may not show a drain that lasts only a moment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TransferReason {
+    /// An operator has chosen the receiver, which keeps the lead for a while.
+    Chosen,
+    /// The giver cannot keep the lead or is not meant to, so it goes to the preferred leader as soon as that is ready.
+    Routine,
+}
+
 impl Consensus {
     /// See [`Group::transfer`](crate::Group::transfer).
-    pub(crate) async fn transfer(&self, to: NodeId) -> Result<(), TransferError> {
+    pub(crate) async fn transfer(
+        &self,
+        to: NodeId,
+        reason: TransferReason,
+    ) -> Result<(), TransferError> {
         let metrics = self.metrics();
         if metrics.state != ServerState::Leader {
             return Err(TransferError::NotLeader {
@@ -40,7 +53,7 @@ impl Consensus {
             .to(to)
             .map_err(|_| TransferError::NotReady(to))?;
         match connection
-            .takes_lead_of(self.id(), self.election_min())
+            .takes_lead_of(self.id(), reason, self.election_min())
             .await
             .ok()
         {
@@ -150,7 +163,7 @@ impl Consensus {
         let preferred = self.preferred_leader();
         ready.sort_by_key(|peer| Some(*peer) != preferred);
         for to in ready {
-            let Err(error) = self.transfer(to).await else {
+            let Err(error) = self.transfer(to, TransferReason::Routine).await else {
                 return;
             };
             tracing::info!(shard = self.id().shard(), %error, "leadership not transferred");

@@ -191,7 +191,7 @@ impl Groups {
             .consensus
             .iter()
             .for_each(Consensus::update_campaigning);
-        // Peers tell by it whether a transfer from this node is meant to last.
+        // Peers give the lead only to a node that accepts it.
         self.inner.connections.peer_view().announce();
     }
 

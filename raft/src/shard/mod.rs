@@ -41,7 +41,7 @@ mod wall_time;
 pub use upgrade::UpgradeError;
 
 use crate::consensus::reply::{InFlightPermit, Reply};
-use crate::consensus::{Consensus, voters};
+use crate::consensus::{Consensus, TransferReason, voters};
 use crate::limits::{DIGEST_RECORDS_MAX, IN_FLIGHT_BYTES, IN_FLIGHT_ENTRIES};
 use crate::shard::cluster_time::Anchor;
 use crate::shard::proposals::Proposal;
@@ -301,7 +301,7 @@ impl Group {
     /// [`TransferError::Timeout`] means that the transfer was started but did not complete in time, or that a third
     /// node won the election.
     pub async fn transfer(&self, to: NodeId) -> Result<(), TransferError> {
-        self.consensus().transfer(to).await
+        self.consensus().transfer(to, TransferReason::Chosen).await
     }
 
     pub(crate) fn consensus(&self) -> &Consensus {

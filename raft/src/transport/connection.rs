@@ -4,6 +4,7 @@ use super::body;
 use super::client::within;
 use super::envelope::{OTHER_NODE, PULSE_GROUP, PeerIdentity};
 use crate::NodeId;
+use crate::consensus::TransferReason;
 use crate::consensus::rest::pulse::Pulse;
 use crate::limits::{
     PEER_CONNECT_WITHIN, PEER_CONNECTION_WINDOW_BYTES, PEER_KEEP_ALIVE_EVERY,
@@ -86,16 +87,19 @@ impl Connection {
 
     /// Whether the peer would lead: the cheapest call that every version answers.
     pub(crate) async fn takes_lead(&self, timeout: Duration) -> Result<bool, Status> {
-        self.takes_lead_of(ANY_GROUP, timeout).await
+        self.call(Method::TakesLead, ANY_GROUP, &(), timeout).await
     }
 
-    /// Whether the peer would lead this group.
+    /// Whether the peer would lead this group, which it is about to be given for this reason.
     pub(crate) async fn takes_lead_of(
         &self,
         group: GroupId,
+        reason: TransferReason,
         timeout: Duration,
     ) -> Result<bool, Status> {
-        self.call(Method::TakesLead, group, &(), timeout).await
+        let tell = |it: &mut Envelope| it.is_chosen = reason == TransferReason::Chosen;
+        let answer = self.send(Method::TakesLead, group, &(), tell, timeout);
+        self.accept(answer.await)
     }
 
     /// The number of the newest rules that the peer allows without a catalog.
@@ -131,11 +135,7 @@ impl Connection {
             answers.message().await?;
             answer.ok_or_else(|| Status::aborted("a pulse got no answer"))
         };
-        let answer = within(timeout, Box::pin(exchange)).await;
-        self.note_answer(&answer);
-        let answer = answer?;
-        self.sender.check_answer(&answer, self.to)?;
-        body::decode(answer.version, &answer.body)
+        self.accept(within(timeout, Box::pin(exchange)).await)
     }
 
     /// Calls the peer. It succeeds only if each side accepts the other's directory.
@@ -146,37 +146,30 @@ impl Connection {
         request: &impl Serialize,
         timeout: Duration,
     ) -> Result<A, Status> {
-        let answer = self.send(method, group, request, timeout).await;
+        self.accept(self.send(method, group, request, |_| (), timeout).await)
+    }
+
+    /// Decodes an answer, if it is this peer's.
+    fn accept<A: DeserializeOwned>(&self, answer: Result<Envelope, Status>) -> Result<A, Status> {
         self.note_answer(&answer);
         let answer = answer?;
         self.sender.check_answer(&answer, self.to)?;
         body::decode(answer.version, &answer.body)
     }
 
-    /// Calls the peer, and leaves it to the caller to check who answered.
+    /// Calls the peer, and leaves it to the caller to check who answered. `tell` adds what goes with the request in its envelope.
     pub(crate) async fn send(
         &self,
         method: Method,
         group: GroupId,
         request: &impl Serialize,
-        timeout: Duration,
-    ) -> Result<Envelope, Status> {
-        let body = body::encode(request, SMALL_BYTES)?;
-        let envelope = self.sender.envelope(self.to, group.number(), 0, body);
-        within(timeout, Box::pin(self.exchange(method, envelope))).await
-    }
-
-    /// Like [`Connection::send`], for gossip. `tell` adds what goes with it in its envelope.
-    pub(crate) async fn greet(
-        &self,
-        message: &impl Serialize,
         tell: impl FnOnce(&mut Envelope),
         timeout: Duration,
     ) -> Result<Envelope, Status> {
-        let (group, body) = (GroupId::Catalog, body::encode(message, SMALL_BYTES)?);
+        let body = body::encode(request, SMALL_BYTES)?;
         let mut envelope = self.sender.envelope(self.to, group.number(), 0, body);
         tell(&mut envelope);
-        within(timeout, Box::pin(self.exchange(Method::Gossip, envelope))).await
+        within(timeout, Box::pin(self.exchange(method, envelope))).await
     }
 
     async fn exchange(&self, method: Method, envelope: Envelope) -> Result<Envelope, Status> {

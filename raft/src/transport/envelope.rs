@@ -77,6 +77,7 @@ impl PeerIdentity {
             log_written: self.log.written(),
             quorum_ages_us: BTreeMap::new(),
             latency: None,
+            is_chosen: false,
         }
     }
 

@@ -235,6 +235,9 @@ impl PeerService for PeerHandler {
     async fn takes_lead(&self, request: Request<Envelope>) -> Answer {
         let (group, ()) = self.open(&request)?;
         let takes_lead = group.gate().accepts_leadership() && group.reaches_quorum();
+        if takes_lead && request.get_ref().is_chosen {
+            group.contact().choose(group.metrics().current_term + 1);
+        }
         self.answer(request.get_ref(), &takes_lead)
     }
 
@@ -263,7 +266,6 @@ impl PeerService for PeerHandler {
             if !group.gate().accepts_leadership() {
                 return Err(Status::unavailable("this node accepts no leadership"));
             }
-            group.contact().handed_over(NodeId(request.get_ref().from));
         } else {
             group.election().back(NodeId(*transfer.to_node_id()));
         }

@@ -1,6 +1,7 @@
 //! What nodes know of each other follows what holds now, in both directions, although nothing is written.
 
 use crate::world::{PATIENCE, World, eventually};
+use std::sync::atomic::Ordering;
 use weir_raft::{NodeId, Reachability, TransferError};
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -68,6 +69,24 @@ async fn leadership_returns_after_a_drain_and_after_a_restart_without_a_pause() 
             world.groups(first).undrain();
         }
     }
+    first_leads(&world).await;
+}
+
+#[tokio::test]
+async fn leadership_returns_after_a_drain_that_no_gossip_has_told_of() {
+    let world = World::new(3, 1).await;
+    let first = world.groups(NODES[0]);
+    first_leads(&world).await;
+    // Peers that miss gossip for long decline the lead, so a slow attempt is repeated.
+    eventually("a drain", async || {
+        all_in_contact(&world).await;
+        world.loses_gossip.store(true, Ordering::Relaxed);
+        let drained = first.drain(PATIENCE).await;
+        first.undrain();
+        world.loses_gossip.store(false, Ordering::Relaxed);
+        drained.ok()
+    })
+    .await;
     first_leads(&world).await;
 }
 

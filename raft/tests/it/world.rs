@@ -6,7 +6,7 @@ use crate::gate::Gate;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -49,6 +49,8 @@ pub(crate) struct World {
     pub(crate) shard_threads: usize,
     /// Replication sessions that nodes have been asked to open. Each heartbeat and each pulse is one.
     pub(crate) sessions: Arc<AtomicU64>,
+    /// While this is true, all gossip fails.
+    pub(crate) loses_gossip: Arc<AtomicBool>,
     /// The nodes of the configuration that are no founders.
     pub(crate) joined: BTreeSet<NodeId>,
     nodes: BTreeMap<NodeId, Node>,
@@ -94,6 +96,7 @@ impl World {
             threads: Host::real().threads,
             shard_threads: 1,
             sessions: Arc::default(),
+            loses_gossip: Arc::default(),
             joined: BTreeSet::new(),
             walls: BTreeMap::new(),
             disks,
@@ -191,7 +194,7 @@ impl World {
         let (mut host, older) = (self.host(node), self.older.contains(&node));
         let (shards, clients) = (self.shard_threads, 0);
         let pool = ThreadPool::start(&mut host.threads, ThreadPlan { shards, clients }, PATIENCE)?;
-        let sessions = Arc::clone(&self.sessions);
+        let (sessions, loses_gossip) = (Arc::clone(&self.sessions), Arc::clone(&self.loses_gossip));
         let (started, starting) = oneshot::channel();
         let (kill, killed) = oneshot::channel();
         let thread = std::thread::spawn(move || {
@@ -202,7 +205,7 @@ impl World {
             runtime.block_on(async {
                 match Groups::start(config, host).await {
                     Ok(groups) => {
-                        let serving = serve(groups.clone(), address, older, sessions);
+                        let serving = serve(groups.clone(), address, older, sessions, loses_gossip);
                         drop(started.send(Ok(groups)));
                         tokio::select! {
                             _ = killed => {}
@@ -443,7 +446,13 @@ impl Drop for World {
     }
 }
 
-async fn serve(groups: Groups, address: SocketAddr, older: bool, sessions: Arc<AtomicU64>) {
+async fn serve(
+    groups: Groups,
+    address: SocketAddr,
+    older: bool,
+    sessions: Arc<AtomicU64>,
+    loses_gossip: Arc<AtomicBool>,
+) {
     // A connection of the node's previous run may still hold the port.
     let listener = eventually("the peer port", async || {
         TcpListener::bind(address).await.ok()
@@ -452,6 +461,10 @@ async fn serve(groups: Groups, address: SocketAddr, older: bool, sessions: Arc<A
     let hide = MapRequestLayer::new(move |mut request: http::Request<tonic::body::Body>| {
         if request.uri().path().ends_with("/Append") {
             sessions.fetch_add(1, Ordering::Relaxed);
+        }
+        if request.uri().path().ends_with("/Greet") && loses_gossip.load(Ordering::Relaxed) {
+            // An unknown call would pass for that of an older program, which is then asked in another way.
+            *request.body_mut() = tonic::body::Body::empty();
         }
         if older
             && ["/NewestRules", "/Greet"]

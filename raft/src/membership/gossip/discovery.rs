@@ -65,6 +65,7 @@ impl Gossip {
                 Method::Gossip,
                 GroupId::Catalog,
                 &self.message(),
+                |_| (),
                 CONTACT_WITHIN,
             )
             .await;

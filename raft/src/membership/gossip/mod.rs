@@ -263,7 +263,15 @@ impl Gossip {
     /// Exchanges a message with one peer, and notes the result; true if it says that this node is invited.
     async fn exchange(&self, connection: &Connection, within: Duration) -> Result<bool, Status> {
         let (tell, sent) = (|it: &mut _| self.connections.tell(it), Instant::now());
-        let answer = connection.greet(&self.message(), tell, within).await;
+        let answer = connection
+            .send(
+                Method::Gossip,
+                GroupId::Catalog,
+                &self.message(),
+                tell,
+                within,
+            )
+            .await;
         match &answer {
             _ if !self.connections.is_current(connection) => {}
             Ok(_) => (self.connections.latencies()).answered(connection.to, sent.elapsed()),
@@ -411,6 +419,7 @@ impl Gossip {
                 Method::Fetch,
                 GroupId::Catalog,
                 &copy.version(),
+                |_| (),
                 2 * CONTACT_WITHIN,
             )
             .await
