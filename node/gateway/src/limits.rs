@@ -52,6 +52,8 @@ pub const KEY_FRESH_FOR: Duration = Duration::from_secs(5);
 pub const KEY_REFRESH_AFTER: Duration = Duration::from_millis(2_500);
 /// How long a known key stays valid while no node answers: time for an operator to react.
 pub const KEY_KEPT_FOR: Duration = Duration::from_secs(600);
+/// The pause between two look-ups of idle keys, so that these cost the cluster 100 a second at most.
+pub const KEY_RECHECK_PAUSE: Duration = Duration::from_millis(10);
 /// How long a refused key is remembered. It is short, because a key can be tried just before it is made.
 pub const KEY_REFUSED_FOR: Duration = Duration::from_secs(1);
 /// How long a look-up may take before what is remembered of its key decides. It is enough to get past a node that hangs.
@@ -207,6 +209,8 @@ pub const QUOTA_MEMORY: Duration = Duration::from_secs(1);
 pub const QUOTAS_MAX: (usize, usize) = (32, 256);
 /// How long a download may take, with all its redirects. A table of prices has a few megabytes.
 pub const DOWNLOAD_WITHIN: Duration = Duration::from_secs(30);
+/// How long a browser may keep the answer to a preflight: short enough that an origin which was removed soon stops calling.
+pub const PREFLIGHT_KEPT_FOR: Duration = Duration::from_secs(600);
 /// The redirects that a download follows, as browsers once did.
 pub const DOWNLOAD_REDIRECTS_MAX: usize = 5;
 /// The bytes of an unfinished event that are held back in case it is the usage, which has less than a tenth of that.

@@ -1,7 +1,8 @@
 //! Finds out whose key a caller has shown, mostly without asking the cluster.
 //!
 //! Only a key's hash is kept or sent. The cluster's word on it holds for a few seconds, and a key in use is looked up again in
-//! the background before then. While no node answers, the last word holds for ten minutes.
+//! the background before then. While no node answers, the last word holds until ten minutes after the key's last use. Idle
+//! keys are looked up again for that long, or an outage would let in one that was revoked minutes before.
 //!
 //! Anyone can show keys that do not exist. So a key that is not known to be valid needs a turn for its look-up, and callers get
 //! their turns in the order in which they came. Connections that have shown an unknown key wait in a line of their own.
@@ -13,8 +14,9 @@ mod tests;
 pub(crate) use self::key::{CallerKey, Identity};
 
 use crate::limits::{
-    BUSY_RETRY_AFTER, KEY_FRESH_FOR, KEY_KEPT_FOR, KEY_REFRESH_AFTER, KEY_REFUSED_FOR,
-    KEYS_PER_SWEEP, LOOK_UP_PATIENCE, LOOK_UP_WITHIN, LOOK_UPS_MAX, UNKNOWN_KEY_PAUSE,
+    BUSY_RETRY_AFTER, KEY_FRESH_FOR, KEY_KEPT_FOR, KEY_RECHECK_PAUSE, KEY_REFRESH_AFTER,
+    KEY_REFUSED_FOR, KEYS_PER_SWEEP, LOOK_UP_PATIENCE, LOOK_UP_WITHIN, LOOK_UPS_MAX,
+    UNKNOWN_KEY_PAUSE,
 };
 use crate::refusal::{Cause, Refusal};
 use crate::shared::lock;
@@ -78,6 +80,13 @@ impl Entry {
         matches!(&self.known, Some((Verdict::Valid(_), at)) if now - *at < KEY_KEPT_FOR)
     }
 
+    /// True if an outage would let the key in, although no caller keeps its verdict fresh.
+    fn is_idle(&self, now: Instant) -> bool {
+        self.is_valid(now)
+            && !self.is_anonymous()
+            && self.within(now, KEY_FRESH_FOR, KEY_REFUSED_FOR).is_none()
+    }
+
     /// The verdict, unless it is older than `valid_for` or `refused_for`, whichever concerns it.
     fn within(&self, now: Instant, valid_for: Duration, refused_for: Duration) -> Option<Verdict> {
         let (verdict, asked_at) = self.known.as_ref()?;
@@ -101,6 +110,23 @@ impl Table {
         let of = |digest| (self.entries.get(&digest))?.within(now, KEY_KEPT_FOR, KEY_KEPT_FOR);
         // Where callers without a key are let in, so are those with any key.
         of(digest).or_else(|| of(Digest::NONE).filter(|it| matches!(it, Verdict::Valid(_))))
+    }
+
+    fn idle(&self, now: Instant) -> Vec<Digest> {
+        let idle = self.entries.iter().filter(|(_, it)| it.is_idle(now));
+        Vec::from_iter(idle.map(|(digest, _)| *digest))
+    }
+
+    /// Replaces the verdict on an idle key, unless a caller has brought a newer one. It keeps its age, so that the key is
+    /// forgotten in time.
+    fn correct(&mut self, digest: Digest, verdict: Verdict, asked_at: Instant) {
+        let known = self
+            .entries
+            .get_mut(&digest)
+            .and_then(|it| it.known.as_mut());
+        if let Some((known, _)) = known.filter(|(_, at)| *at < asked_at) {
+            *known = verdict;
+        }
     }
 
     /// Once access control is on, a slow look-up must not let in a caller for having been let in without it.
@@ -175,6 +201,22 @@ impl Keys {
     pub(crate) async fn reach_cluster(&self) -> bool {
         let verdict = self.ask(Digest::NONE).await;
         verdict.is_some_and(|it| !matches!(it, Verdict::Untold))
+    }
+
+    /// Keeps looking up the idle keys, one at a time. Never returns.
+    pub(crate) async fn recheck_idle(&self) {
+        loop {
+            sleep(KEY_FRESH_FOR).await;
+            let idle = lock(&self.table).idle(Instant::now());
+            for digest in idle {
+                let asked_at = Instant::now();
+                let Some(verdict) = self.look_up_once(digest).await else {
+                    break;
+                };
+                lock(&self.table).correct(digest, verdict, asked_at);
+                sleep(KEY_RECHECK_PAUSE).await;
+            }
+        }
     }
 
     /// The key with this hash, which may have expired. `is_suspect` says that its connection has shown an unknown one.
@@ -298,7 +340,18 @@ impl Keys {
     /// Asks the cluster, and notes its verdict. `None` if it has not answered.
     async fn ask(&self, digest: Digest) -> Option<Verdict> {
         let asked_at = Instant::now();
-        let verdict = match timeout(LOOK_UP_WITHIN, (self.look_up)(digest)).await {
+        let verdict = self.look_up_once(digest).await;
+        let (now, mut table) = (Instant::now(), lock(&self.table));
+        table.silent_at = verdict.is_none().then_some(now);
+        if let Some(verdict) = &verdict {
+            table.entry(digest, now).known = Some((verdict.clone(), asked_at));
+        }
+        verdict
+    }
+
+    /// The cluster's verdict, or `None` if it has not answered.
+    async fn look_up_once(&self, digest: Digest) -> Option<Verdict> {
+        match timeout(LOOK_UP_WITHIN, (self.look_up)(digest)).await {
             Ok(Ok(answer)) => Some(self.verdict_of(answer)),
             Ok(Err(error)) if !error.is_retryable() => {
                 if let Some(missed) = self.warnings.due("untold") {
@@ -319,13 +372,7 @@ impl Keys {
                 }
                 None
             }
-        };
-        let (now, mut table) = (Instant::now(), lock(&self.table));
-        table.silent_at = verdict.is_none().then_some(now);
-        if let Some(verdict) = &verdict {
-            table.entry(digest, now).known = Some((verdict.clone(), asked_at));
         }
-        verdict
     }
 
     fn verdict_of(&self, answer: LookUpKeyResponse) -> Verdict {

@@ -118,6 +118,33 @@ async fn known_keys_outlast_ten_minutes_of_silence() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_outage_lets_in_no_key_that_was_revoked_before_it_however_long_that_was_idle() {
+    for idle_s in (0..1_300).step_by(37) {
+        let (keys, cluster) = gateway(&["kept", "revoked"], true);
+        let caller = async {
+            assert_eq!(status(&keys, "kept").await, 200);
+            assert_eq!(status(&keys, "revoked").await, 200);
+            sleep(Duration::from_secs(idle_s)).await;
+            lock(&cluster).keys = vec!["kept"];
+            sleep(2 * KEY_FRESH_FOR + Duration::from_secs(1)).await;
+            lock(&cluster).hangs = true;
+            [status(&keys, "kept").await, status(&keys, "revoked").await]
+        };
+        let statuses = tokio::select! {
+            statuses = caller => statuses,
+            () = keys.recheck_idle() => unreachable!(),
+        };
+        assert!(lock(&cluster).look_ups <= 2 * 121 + 2, "{idle_s}");
+        // A key that nobody has shown for ten minutes is forgotten.
+        if idle_s < 580 {
+            assert_eq!(statuses, [200, 401], "{idle_s}");
+        } else {
+            assert_ne!(statuses[1], 200, "{idle_s}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn guessing_is_slow_bounded_and_in_nobodys_way() {
     let (keys, cluster) = gateway(&["old", "new"], true);
     assert_eq!(status(&keys, "old").await, 200);

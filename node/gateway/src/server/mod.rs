@@ -101,6 +101,7 @@ pub(crate) async fn run(first: Arc<Worker>, workers: Vec<Arc<Worker>>, listeners
             accept_operators(&first, admin),
             upkeep::connect(shared),
             upkeep::watch_level(shared),
+            shared.keys.recheck_idle(),
             OptionFuture::from(files),
             std::future::pending::<()>(),
         );
