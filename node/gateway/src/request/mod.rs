@@ -7,8 +7,9 @@
 //! [`route_of`], [`key_of`] and [`wishes_of`] need only the head. [`decode()`] and [`prepare`] follow once the body has arrived.
 
 // `path` makes a path safe to compare, `defaults` knows those of each API, and `endpoint` says what one asks for. `query`, `headers` and
-// `body` each check their part, and `prepared` puts them together with the `costs` and the `choice` of upstreams.
+// `body` each check their part, and `checks` the whole. `prepared` puts them together with the `costs` and the `choice` of upstreams.
 mod body;
+mod checks;
 mod choice;
 mod costs;
 mod decode;
