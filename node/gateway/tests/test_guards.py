@@ -247,3 +247,24 @@ def test_a_preflight_is_told_that_other_origins_are_not_served(rig: Rig) -> None
     message = refused(rig.send_plain(Request(CHAT, b"", headers, "OPTIONS")), 403)
     assert "another origin" in message
     assert "`allow`" not in message
+
+
+@pytest.mark.parametrize("listed", ["HTTPS://App.example.com:443/", "*"])
+def test_a_listed_page_may_call_with_a_key_and_read_every_answer(rig: Rig, listed: str) -> None:
+    rig.use_own_gateway(cors_origins=["http://localhost:3000", listed])
+    page = {"origin": "https://app.example.com"}
+    wishes = {"access-control-request-method": "POST", "access-control-request-headers": "authorization,x-stainless-os"}
+    preflight = rig.send_plain(Request(CHAT, b"", page | wishes, "OPTIONS"))
+    assert (preflight.status, rig.mock.received) == (204, [])
+    assert preflight.headers["access-control-allow-methods"] == "POST"
+    assert preflight.headers["access-control-allow-headers"] == wishes["access-control-request-headers"]
+
+    without_key = rig.send_plain(ask().plus(page))
+    refused(without_key, 401)
+    for answer in (preflight, without_key, rig.served(ask().plus(page))):
+        assert answer.headers["access-control-allow-origin"] == page["origin"]
+        assert "access-control-allow-credentials" not in answer.headers
+
+    other = {"origin": "https://app.example.com.example.org"}
+    assert rig.send_plain(Request(CHAT, b"", other | wishes, "OPTIONS")).status == (204 if listed == "*" else 403)
+    assert ("access-control-allow-origin" in rig.served(ask().plus(other)).headers) == (listed == "*")

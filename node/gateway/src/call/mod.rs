@@ -3,9 +3,10 @@
 //! The steps come in the order of their costs, so that a stranger can cause only the cheapest: the route, shedding, the key,
 //! `room` for the `body`, and the `inspection` of that. On its `course`, the call then waits in the `queue`, and `send` makes one try
 //! of it. `judge` reads from an error whether that is the `fault` of its upstream, and `failover` decides where the call goes next.
-//! `quota` tells the caller what is left.
+//! `quota` tells the caller what is left, and `cors` lets web pages call.
 
 mod body;
+mod cors;
 mod course;
 mod failover;
 mod fault;
@@ -22,6 +23,7 @@ pub(crate) use self::quota::Quotas;
 pub(crate) use self::room::Room;
 
 use self::body::RequestBody;
+use self::cors::AllowedOrigin;
 use self::queue::Admission;
 use self::room::Held;
 use crate::config::{Config, Route};
@@ -54,6 +56,7 @@ pub(crate) async fn answer(
     let (mut parts, body) = request.into_parts();
     let (mut body, version) = (RequestBody::new(body, &parts.headers), parts.version);
     let mut record = Record::new(worker.clone(), config.access_log, &mut parts.headers);
+    let origin = AllowedOrigin::of(&config.cors_origins, &parts.headers);
     let (api, answer) = match request::route_of(&config.routes, &parts) {
         Ok((route, endpoint)) => {
             record.route = Some(route.clone());
@@ -80,6 +83,13 @@ pub(crate) async fn answer(
             }
             (route.api, answer)
         }
+        // No route takes a preflight.
+        Err((api, _))
+            if origin.is_some()
+                && let Some(allowed) = AllowedOrigin::preflight(&parts) =>
+        {
+            (api, Ok(allowed.map(Content::Whole)))
+        }
         Err((api, refusal)) => {
             let answer = without_route(worker, (&mut open, &mut record), &parts, refusal);
             (api, Box::pin(answer).await)
@@ -99,6 +109,9 @@ pub(crate) async fn answer(
     }
     record.answered(response.status());
     add_own_headers(response.headers_mut(), &record);
+    if let Some(origin) = origin {
+        origin.let_read(response.headers_mut());
+    }
     response.map(|content| Reply::new(content, Some(record), open))
 }
 

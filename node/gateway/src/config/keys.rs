@@ -7,7 +7,7 @@ use super::quote::quoted;
 pub(super) const TABLES: [(&str, &[&str]); 9] = [
     ("", &[
         "listen", "admin_listen", "insecure", "threads", "wait_max", "drain_after", "drain_max", "access_log", "proxy",
-        "proxy_auth_file", "seal_file", "apis_dir", "cluster", "tls", "limits", "log", "trace", "route", "upstream",
+        "proxy_auth_file", "seal_file", "apis_dir", "cors_origins", "cluster", "tls", "limits", "log", "trace", "route", "upstream",
     ]),
     ("cluster", &["servers", "token_file", "token_env", "ca", "cert", "key", "mode", "local_share", "ungated_after", "region"]),
     ("tls", &["cert", "key"]),

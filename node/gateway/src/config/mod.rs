@@ -73,6 +73,8 @@ pub struct Config {
     pub drain_max: Duration,
     /// True if each call gets a line in the log.
     pub access_log: bool,
+    /// The origins of the web pages that may call, as browsers write them. `*` stands for all.
+    pub cors_origins: Vec<String>,
     /// The section `[limits]`.
     pub bounds: Bounds,
     /// How the cluster is reached.
@@ -142,6 +144,9 @@ impl Config {
             drain_after: time("drain_after", DRAIN_AFTER_DEFAULT)?,
             drain_max: time("drain_max", DRAIN_MAX_DEFAULT)?,
             access_log: top.or("access_log", true, |it| it.boolean())?,
+            cors_origins: top.or("cors_origins", Vec::new(), |it| {
+                it.list().iter().map(settings::origin).collect()
+            })?,
             bounds,
             cluster: Cluster::read(&top.section("cluster")?)?,
             routes: routes::read(top, &declared)?,

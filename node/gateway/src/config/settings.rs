@@ -124,6 +124,27 @@ pub(super) fn admin_listen(
     Ok(Some(admin))
 }
 
+/// `*`, or an origin as a browser sends it: in lower case, without a slash at its end or the default port.
+pub(super) fn origin(value: &Value<'_>) -> Result<String, ConfigError> {
+    let text = value.text()?.trim_end_matches('/').to_ascii_lowercase();
+    let has_only_host = |(scheme, host): (&str, &str)| {
+        let is_plain = |it: char| it.is_ascii_alphanumeric() || "-._:[]".contains(it);
+        !scheme.is_empty() && !host.is_empty() && scheme.chars().chain(host.chars()).all(is_plain)
+    };
+    if text != "*" && !text.split_once("://").is_some_and(has_only_host) {
+        return Err(value.error(
+            "must be a scheme and a host without a path or a pattern, such as \"https://app.example.com\" or \
+             \"http://localhost:3000\", or \"*\" for all pages",
+        ));
+    }
+    let default_port = match text.split_once(':') {
+        Some(("http", _)) => ":80",
+        Some(("https", _)) => ":443",
+        Some(_) | None => "",
+    };
+    Ok(text.strip_suffix(default_port).unwrap_or(&text).to_owned())
+}
+
 pub(super) fn threads(top: &Table<'_>) -> Result<NonZeroUsize, ConfigError> {
     let count = match top.or("threads", 0, |it| it.count(0..=THREADS_MAX))? {
         0 => std::thread::available_parallelism().map_or(1, |it| it.get().min(THREADS_CHOSEN_MAX)),

@@ -158,13 +158,13 @@ fn refuse_tunnel(parts: &Parts) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// No entry of `allow` could serve a preflight, since it has no key, and no answer has the headers of CORS.
+/// No entry of `allow` could serve a preflight, since it has no key. That of an origin in `cors_origins` is answered instead.
 fn refuse_preflight(parts: &Parts) -> Result<(), Refusal> {
     if parts.method == Method::OPTIONS && parts.headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD)
     {
         return Err(Refusal::forbidden(
             "the gateway does not serve web pages of another origin (CORS). Call it from your server, which also keeps the key \
-             out of the page. Or put it behind a reverse proxy that gives it the page's origin, or that handles CORS",
+             out of the page. Or the gateway's operator can add the page's origin to `cors_origins`",
         ));
     }
     Ok(())
