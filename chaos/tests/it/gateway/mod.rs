@@ -5,6 +5,7 @@
 
 mod invoice;
 mod tenants;
+mod upgrade;
 mod upstream;
 
 use bytes::Bytes;
@@ -22,6 +23,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use turmoil::net::{TcpListener, TcpStream};
+use upgrade::Upgrade;
 use upstream::{Act, FAULTS, PORT, Sends, Upstream};
 use weir_chaos::sim::{Cluster, ClusterOptions};
 use weir_client::{Client, Options};
@@ -65,6 +67,11 @@ impl Case {
                 .random_bool(0.3)
                 .then(|| SECOND * rng.random_range(0..5)),
         }
+    }
+
+    /// True if the cluster is upgraded while the callers call. A dead node would hold the level back.
+    fn upgrades(&self) -> bool {
+        self.seed % 3 == 1 && self.kills_leader_after.is_none()
     }
 
     fn policy(&self) -> String {
@@ -202,6 +209,9 @@ fn play(case: &Case) -> turmoil::Result {
             ..ClusterOptions::default()
         },
     );
+    if case.upgrades() {
+        upgrade::found_at_level_5(&cluster);
+    }
     let (options, sends, policy) = (
         cluster.client_options(),
         Sends::default(),
@@ -227,15 +237,19 @@ fn play(case: &Case) -> turmoil::Result {
         sleep(2 * SECOND).await;
         Ok(())
     });
-    let mut kill_at = None;
+    let (mut kill_at, mut upgrade) = (None, None);
     for has_callers in [false, true] {
         if has_callers {
             (0..CALLERS)
                 .for_each(|it| sim.client(format!("caller-{it}"), case.clone().converse(it)));
             kill_at = case.kills_leader_after.map(|it| sim.elapsed() + it);
+            upgrade = case.upgrades().then(|| Upgrade::begin(&mut sim, &cluster));
         }
         while !sim.step()? {
             weir_clock::set(sim.elapsed());
+            if let Some(upgrade) = &mut upgrade {
+                upgrade.go_on(&mut sim, &cluster);
+            }
             if kill_at.take_if(|it| *it <= sim.elapsed()).is_some() {
                 cluster.kill(&mut sim, cluster.leader_of("llm").unwrap());
             }

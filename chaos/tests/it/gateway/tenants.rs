@@ -4,6 +4,7 @@
 //! draws its tricks. The bills are compared with the provider's invoice. `TENANT_SEEDS=100..600` tries other seeds.
 
 use super::invoice::{self, CAP, Invoice, PRICES};
+use super::upgrade::{self, Upgrade};
 use super::{SECOND, host_gateway, post_as, simulation};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -169,14 +170,17 @@ impl Case {
         Ok(())
     }
 
-    /// Puts the policy, and takes the first payments, which all have the same id.
-    async fn set_up(self, options: Options) -> turmoil::Result {
+    /// True if the tenants have paid at feature level 5, and the cluster is upgraded before they call.
+    fn upgrades(&self) -> bool {
+        self.seed % 8 == 5
+    }
+
+    /// Puts the policy, and takes the first payments. They all have the same id, which level 5 would count once.
+    async fn set_up(self, options: Options, is_at_level_5: bool) -> turmoil::Result {
+        let text = policy(self.is_followed, !is_at_level_5);
         let (client, policy) = (
             Client::new(options)?,
-            weir_policy::parse(&policy(self.is_followed))
-                .unwrap()
-                .remove(0)
-                .policy,
+            weir_policy::parse(&text).unwrap().remove(0).policy,
         );
         client.put_target("llm", policy, None).await?;
         for (tenant, micro_usd) in QUIET
@@ -184,11 +188,41 @@ impl Case {
             .into_iter()
             .chain([(NEIGHBOUR, self.payments[0])])
         {
-            Case::pay(&client, tenant, "first", micro_usd).await?;
+            // After an upgrade these are repetitions, which must not count again.
+            let id = if self.upgrades() { tenant } else { "first" };
+            Case::pay(&client, tenant, id, micro_usd).await?;
         }
         // The gateways find the cluster within their next look.
         sleep(2 * SECOND).await;
         Ok(())
+    }
+
+    /// Plays all that comes before the calls.
+    fn prepare(&self, sim: &mut turmoil::Sim<'_>, cluster: &Cluster) -> turmoil::Result {
+        let run = |sim: &mut turmoil::Sim<'_>, mut upgrade: Option<Upgrade>| -> turmoil::Result {
+            while !sim.step()? {
+                weir_clock::set(sim.elapsed());
+                if let Some(upgrade) = &mut upgrade {
+                    upgrade.go_on(sim, cluster);
+                }
+            }
+            Ok(())
+        };
+        if self.upgrades() {
+            upgrade::found_at_level_5(cluster);
+            sim.client(
+                "founder",
+                self.clone().set_up(cluster.client_options(), true),
+            );
+            run(sim, None)?;
+            let upgrade = Upgrade::begin(sim, cluster);
+            run(sim, Some(upgrade))?;
+        }
+        sim.client(
+            "operator",
+            self.clone().set_up(cluster.client_options(), false),
+        );
+        run(sim, None)
     }
 
     /// Compares the ledger and the credit with the invoice, once all calls have ended.
@@ -263,10 +297,7 @@ impl Case {
                 host_gateway(config(), options.clone())
             });
         }
-        sim.client("operator", self.clone().set_up(cluster.client_options()));
-        while !sim.step()? {
-            weir_clock::set(sim.elapsed());
-        }
+        self.prepare(&mut sim, &cluster)?;
         for number in 0..QUIET.len() as u64 {
             sim.client(
                 format!("quiet-{number}"),
@@ -376,7 +407,12 @@ fn request(tenant: &str, model: &str, input: u64, mut wish: Value) -> Value {
     json!({"model": model, "messages": [message], "user": wish.to_string()})
 }
 
-fn policy(is_followed: bool) -> String {
+fn policy(is_followed: bool, has_overdraft: bool) -> String {
+    let overdraft = if has_overdraft {
+        "overdraft = true, "
+    } else {
+        ""
+    };
     let start_cap = String::from_iter(is_followed.then(|| format!(", start_cap = {CAP}")));
     let prices = PRICES.map(|(model, input, output)| {
         format!(
@@ -385,7 +421,7 @@ fn policy(is_followed: bool) -> String {
     });
     format!(
         "[[target]]\nname = 'llm'\nprovider = 'any'\n{}limit = [\n\
-         {{ name = 'credit', each = 'tenant', kind = 'fixed', per = 'never', cap = '$0', overdraft = true, queue_max = 0 }},\n\
+         {{ name = 'credit', each = 'tenant', kind = 'fixed', per = 'never', cap = '$0', {overdraft}queue_max = 0 }},\n\
          {{ name = 'tokens', dimension = 'tokens', per = '10s', cap = {CAP}{start_cap} }},\n]\n",
         prices.concat()
     )
