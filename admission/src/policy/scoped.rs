@@ -212,7 +212,7 @@ keys! {
             also: credit::check_low_balance,
         }
         /// For a fixed window: each call reserves its whole upper bound, and starts if anything is left beside the reservations of
-        /// the running calls. So the limit can be used up completely, and is overdrawn by one call at most.
+        /// the running calls. So the limit can be used up, and only one call that keeps its bound overdraws it.
         overdraft: bool {
             since: V6,
             range: Flag,
