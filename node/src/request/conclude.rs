@@ -175,17 +175,13 @@ impl Handler {
             let used = match operation.as_worker() {
                 Some(WorkerOperation::Admit(ask)) if !ask.dry_run => {
                     isolation.note_models(ask);
-                    Some((&ask.target, &ask.principal, &ask.tenant))
+                    Some((&ask.target, &ask.principal))
                 }
-                Some(WorkerOperation::Report(call)) => {
-                    Some((&call.target, &call.principal, &call.tenant))
-                }
+                Some(WorkerOperation::Report(call)) => Some((&call.target, &call.principal)),
                 Some(_) | None => None,
             };
-            if let Some((target, principal, tenant)) =
-                used.filter(|_| isolation.is_on() && used != last)
-            {
-                self.claims.note_use(target, principal, tenant);
+            if let Some((target, principal)) = used.filter(|_| isolation.is_on() && used != last) {
+                self.claims.note_use(target, principal);
                 last = used;
             }
         }

@@ -12,8 +12,8 @@
 //! A gateway is trusted, but its callers are not: a provider may repeat their words in an error, or refuse the bill of only one.
 //! So in a cluster with keys, the same table holds among tenants for a spent quota and a billing error.
 //!
-//! The call is billed as it was reported, and its caller is told what its response means, in every case. All this is in the
-//! leader's memory. A new leader knows of no other principal until its first ask, which costs the others a minute at most.
+//! The call is billed as it was reported, and its caller is told what its response means, in every case. The claims are in the
+//! leader's memory. The tenants are in the replicated state, so a new leader knows at once that a target is shared.
 
 mod release;
 #[cfg(test)]
@@ -55,7 +55,6 @@ struct Room {
 #[derive(Default)]
 struct OfTarget {
     users: Latest<()>,
-    tenants: Latest<(), TenantName>,
     /// The spent quotas and billing errors that tenants have met.
     billing: Latest<(Account, Trouble), TenantName>,
     /// Each claim is the end of its wait; `None` if it has none.
@@ -84,6 +83,8 @@ struct Account {
 pub(super) struct Subject {
     account: Account,
     tenant: Option<TenantName>,
+    /// True if another tenant has lately used the target.
+    has_neighbours: bool,
     /// The name of the call's key, if that can choose among tenants.
     key: Option<TenantName>,
     /// The policy's `slow_after`.
@@ -94,9 +95,11 @@ impl Subject {
     pub(super) fn of(state: &State, target: &TargetName, grant: GrantId) -> Subject {
         let policy = state.policy(target);
         let tenant = state.tenant_of(target, grant).cloned();
+        let has_neighbours = (tenant.as_ref()).is_some_and(|it| state.has_other_tenant(target, it));
         let Some(provider) = policy.and_then(|it| it.provider.as_ref()) else {
             return Subject {
                 tenant,
+                has_neighbours,
                 ..Subject::default()
             };
         };
@@ -109,6 +112,7 @@ impl Subject {
                 model: label(LabelName::MODEL),
             },
             tenant,
+            has_neighbours,
             key: label(LabelName::GATEWAY_KEY).and_then(|it| TenantName::new(it.as_str()).ok()),
             slow_after: policy.and_then(|it| it.slow_after),
         }
@@ -203,12 +207,11 @@ impl Claims {
         }))
     }
 
-    /// Notes that a principal uses a target for a tenant. The target must exist, which bounds the memory.
-    pub(super) fn note_use(&self, target: &TargetName, principal: &Principal, tenant: &TenantName) {
+    /// Notes that a principal uses a target. The target must exist, which bounds the memory.
+    pub(super) fn note_use(&self, target: &TargetName, principal: &Principal) {
         let (mut known, now) = self.lock();
         let of_target = known.targets.entry(target.clone()).or_default();
         of_target.users.put(principal, now, ());
-        of_target.tenants.put(tenant, now, ());
     }
 
     /// True if a release says that a quota is spent, or that billing has refused its call.
@@ -219,29 +222,22 @@ impl Claims {
     /// Takes such a claim out of a release, unless a second tenant has met the like, or no other uses the target.
     pub(super) fn weigh_billing(&self, release: &mut Release, subject: &Subject) {
         let (mut known, now) = self.lock();
-        let of_target = known.targets.get_mut(&release.target);
-        let Some(((of_target, tenant), refused)) =
+        let of_target = of_release(&mut known.targets, release, subject, now);
+        let Some(((OfTarget { billing, .. }, tenant), refused)) =
             (of_target.zip(subject.tenant.as_ref())).zip(Refused::of(release))
         else {
             return release::shorten_wait(release, UNCONFIRMED_WAIT_MAX_US);
         };
-        let (
-            claim,
-            OfTarget {
-                tenants, billing, ..
-            },
-        ) = (subject.of_trouble(refused.trouble), of_target);
+        let claim = subject.of_trouble(refused.trouble);
         // A key must not confirm its own error in the name of a second tenant.
         let party = subject.key.as_ref().unwrap_or(tenant);
         let is_confirmed =
             (billing.of_others(party, now, CLAIM_CONFIRMS_FOR)).any(|it| *it == claim);
         billing.put(party, now, claim);
-        if is_confirmed {
-            return;
-        }
-        match tenants.of_others(tenant, now, SHARED_USE_FOR).next() {
-            Some(()) => release::withhold_refusal(release),
-            None => release::shorten_wait(release, UNCONFIRMED_WAIT_MAX_US),
+        match (is_confirmed, subject.has_neighbours) {
+            (true, _) => {}
+            (false, true) => release::withhold_refusal(release),
+            (false, false) => release::shorten_wait(release, UNCONFIRMED_WAIT_MAX_US),
         }
     }
 
@@ -255,11 +251,12 @@ impl Claims {
         let (mut known, now) = self.lock();
         let Known { targets, room, .. } = &mut *known;
         let mut is_shared = false;
-        if let Some(of_target) = targets.get_mut(&release.target) {
+        if let Some(of_target) = of_release(targets, release, subject, now) {
             let users = &of_target.users;
-            is_shared = users
-                .of_others(&release.principal, now, SHARED_USE_FOR)
-                .next()
+            is_shared = subject.has_neighbours
+                || (users
+                    .of_others(&release.principal, now, SHARED_USE_FOR)
+                    .next())
                 .is_some();
             let mut witness = Witness {
                 principal: release.principal.clone(),
@@ -315,6 +312,20 @@ impl Claims {
         }
         (known, now)
     }
+}
+
+/// What is known of a release's target. A new leader may get a release before any ask, and has to compare its claims all the same.
+fn of_release<'a>(
+    targets: &'a mut BTreeMap<TargetName, OfTarget>,
+    release: &Release,
+    subject: &Subject,
+    now: Instant,
+) -> Option<&'a mut OfTarget> {
+    if subject.has_neighbours && !targets.contains_key(&release.target) {
+        let new = targets.entry(release.target.clone()).or_default();
+        new.users.put(&release.principal, now, ());
+    }
+    targets.get_mut(&release.target)
 }
 
 impl Known {

@@ -16,13 +16,12 @@ fn used_by(principals: &[&str]) -> Claims {
         claims.note_use(
             &TargetName::new("llm").unwrap(),
             &Principal::new(name).unwrap(),
-            &TenantName::new(name).unwrap(),
         );
     }
     claims
 }
 
-/// The response as it enters the log.
+/// The response as it enters the log. The state has other tenants if the principal's name ends in a digit.
 fn weighed(claims: &Claims, principal: &str, model: &str, response: Response) -> Response {
     let mut release = Release {
         target: TargetName::new("llm").unwrap(),
@@ -45,6 +44,7 @@ fn weighed(claims: &Claims, principal: &str, model: &str, response: Response) ->
             model,
         },
         tenant: TenantName::new(principal).ok(),
+        has_neighbours: principal.ends_with(char::is_numeric),
         key: None,
         slow_after: Some(SECOND),
     };
@@ -177,7 +177,6 @@ async fn a_limit_that_was_read_alone_is_raised_by_the_next_principal() {
     claims.note_use(
         &TargetName::new("llm").unwrap(),
         &Principal::new("globex").unwrap(),
-        &TenantName::new("globex").unwrap(),
     );
     assert!(!passes("acme", 11));
     assert!(!passes("globex", 9));
@@ -199,6 +198,16 @@ async fn one_principal_leaves_room_for_the_claims_of_others() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_leader_that_has_had_no_ask_believes_no_single_tenant() {
+    use Verdict::{Failed, Unpaid};
+    for [one, other] in [["key1", "key2"], ["confined1", "confined2"]] {
+        let claims = Claims::new();
+        assert_eq!(refused(&claims, one, "a", Unpaid, 0), (Failed, 0));
+        assert_eq!(refused(&claims, other, "a", Unpaid, 0), (Unpaid, 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_billing_error_holds_other_tenants_only_once_a_second_has_met_it() {
     use Verdict::{Exhausted, Failed, Unpaid};
     let claims = used_by(&["key1", "key2"]);
@@ -217,7 +226,7 @@ async fn a_billing_error_holds_other_tenants_only_once_a_second_has_met_it() {
         );
     }
     assert_eq!(
-        refused(&used_by(&["key1"]), "key1", "a", Unpaid, 0),
+        refused(&used_by(&["key"]), "key", "a", Unpaid, 0),
         (Unpaid, 60 * SECOND)
     );
 }
