@@ -33,7 +33,7 @@ pub(crate) struct BackgroundJob {
     pub(crate) kind: BackgroundJobKind,
     /// True if the request was sent before and not answered.
     pub(crate) again: bool,
-    /// The job is tried for [`RETRY_MAX`] from then. A release outlasts a wait in a crowd, and may then be kept.
+    /// The job is tried for [`RETRY_MAX`] from then, and a cancel from its turn if the shard answers. A release may be kept.
     pub(crate) queued_at: Instant,
 }
 
@@ -308,6 +308,7 @@ async fn run_job(shared: Arc<Shared>, shard: ShardKey, mut job: BackgroundJob) -
             }
         },
         BackgroundJobKind::Cancel(request) => {
+            let until = until.max(shared.shard_table.heard_at(shard) + RETRY_MAX);
             let sent = shared.deliver_on(&destination, &*request, try_timeout, until, job.again);
             sent.await.err()
         }
