@@ -22,7 +22,7 @@ pub const BRANCH_RETRY_AGE_MAX: Duration = Duration::from_micros(UNRELEASED_MEMO
 /// Unreleased grants from the leader that a branch remembers per target, of ordinary and of prepaid ones each. Older ones do
 /// not add to what it may use alone, or to its count of starts.
 pub const RELAYED_GRANTS_MAX: usize = 16 * 1024;
-/// The longest that a worker waits at a branch for another node: a new connection and a commit around the world.
+/// The longest that a worker waits at a branch for another node, unless disks are slow: a new connection and a commit around the world.
 pub const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
 /// Silence of the leader after which a branch is cut off: about one election. Until then it defers what the leader would
 /// decide.

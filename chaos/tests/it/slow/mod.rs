@@ -58,6 +58,8 @@ struct Case {
     step_cost: Duration,
     blow: Blow,
     victim: NodeId,
+    /// True if one node is in another region, so that all nodes ask as branches for their HTTP callers.
+    spans_regions: bool,
     /// The time from the slowdown to the blow.
     blow_after: Duration,
 }
@@ -89,6 +91,7 @@ impl Case {
             step_cost: Duration::from_micros(*[0, 0, 0, 100].choose(rng).unwrap()),
             blow: *blows.choose(rng).unwrap(),
             victim: NodeId(rng.random_range(1..=nodes)),
+            spans_regions: seed % 4 == 3,
             blow_after,
         }
     }
@@ -154,6 +157,10 @@ impl Run<'_> {
             ..ClusterOptions::default()
         };
         let cluster = Cluster::with_options(&mut sim, options);
+        for node in cluster.nodes().filter(|_| case.spans_regions) {
+            let region = if node.0 == case.nodes { "far" } else { "near" };
+            cluster.configure(node, |it| it.membership.region = region.to_owned());
+        }
         let mut run = Run {
             callers: Callers::start(&mut sim, &cluster),
             rng: StdRng::seed_from_u64(case.seed),

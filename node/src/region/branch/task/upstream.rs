@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::{GrantId, Lent, RenewOutcome, ShardId, TargetName};
+use weir_client::Slowness;
 use weir_proto::call::Answer;
 use weir_proto::convert::renew::read_response;
 use weir_proto::error::{Reason, Retry, WireError};
@@ -132,6 +133,8 @@ pub(super) struct Upstream {
     reports_paused_until: Instant,
     /// The longest of the recent ones.
     round_trip: Duration,
+    /// The time that a commit needs on slow disks.
+    slowness: Slowness,
     /// When the first request since the leader's last answer was made.
     silent_since: Option<Instant>,
     is_cut_off: bool,
@@ -153,6 +156,7 @@ impl Upstream {
             postponed: VecDeque::new(),
             reports_paused_until: Instant::now(),
             round_trip: ROUND_TRIP_FIRST,
+            slowness: Slowness::default(),
             silent_since: None,
             is_cut_off: false,
         }
@@ -163,7 +167,7 @@ impl Upstream {
         self.round_trip
     }
 
-    /// True from [`CUT_OFF_AFTER`] without an answer until the next one.
+    /// True from [`CUT_OFF_AFTER`] without an answer, or longer on slow disks, until the next one.
     pub(super) fn is_cut_off(&self) -> bool {
         self.is_cut_off
     }
@@ -183,7 +187,9 @@ impl Upstream {
         self.start(request.write().map(Request::Operation), purpose);
     }
 
-    pub(super) fn relay(&mut self, request: WorkerRequest) {
+    pub(super) fn relay(&mut self, mut request: WorkerRequest) {
+        // An early deferral would keep the worker from learning how long a slow shard takes, so no ask would ever be answered.
+        request.answer_by = (request.answer_by).max(Instant::now() + self.slowness.unusual());
         self.start(
             request.checked.write().map(Request::Operation),
             Purpose::WorkerRequest(request),
@@ -311,6 +317,9 @@ impl Upstream {
         if !reply.is_overloaded() {
             self.round_trip = sent_at.elapsed().max(self.round_trip / 8 * 7);
         }
+        if matches!(reply, Reply::Answer(_) | Reply::Lent(_)) {
+            self.slowness.committed(sent_at.elapsed());
+        }
         self.silent_since = None;
         if std::mem::take(&mut self.is_cut_off) {
             self.branches.metrics.cut_off.dec();
@@ -347,7 +356,9 @@ impl Upstream {
     /// Judges the leader's silence, and sends retries again.
     pub(super) fn tick(&mut self) {
         let silent_for = self.silent_since.map(|at| at.elapsed()).unwrap_or_default();
-        if silent_for >= CUT_OFF_AFTER && !std::mem::replace(&mut self.is_cut_off, true) {
+        if silent_for >= CUT_OFF_AFTER.max(self.slowness.unusual())
+            && !std::mem::replace(&mut self.is_cut_off, true)
+        {
             self.branches.metrics.cut_off.inc();
             tracing::warn!(target: LOG, target_name = %self.target, "this branch is cut off from the target's home");
         }
