@@ -41,10 +41,11 @@ impl LeaderContact {
             Some((Instant::now(), term));
     }
 
-    /// An operator has chosen this node to lead in `term`.
-    pub(crate) fn choose(&self, term: u64) {
+    /// This node is offered the lead in `term`. That replaces an earlier offer, whose transfer may have failed.
+    pub(crate) fn offer(&self, term: u64, is_chosen: bool) {
         let at = Instant::now();
-        *self.choice.lock().unwrap_or_else(PoisonError::into_inner) = Some(Choice { term, at });
+        *self.choice.lock().unwrap_or_else(PoisonError::into_inner) =
+            is_chosen.then_some(Choice { term, at });
     }
 
     /// When this node was chosen to lead in `term`, unless that was taken before.

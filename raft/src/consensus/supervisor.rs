@@ -116,12 +116,11 @@ impl Supervisor {
             }
             if is_new_plan {
                 losses = Losses::default();
+                self.take_deliberate_transfer(preferred);
             }
             let transferred = self.group.contact().last_transfer().map(|(_, term)| term);
             losses.check(*self.leadership.borrow(), preferred, transferred);
-            let is_deliberate = self.take_deliberate_transfer(preferred) && !is_new_plan;
-            self.rebalance((&mut balance, &losses), preferred, is_deliberate)
-                .await;
+            self.rebalance((&mut balance, &losses), preferred).await;
             self.group.show_life().await;
             sleep_until(self.group.next_check()).await;
         }
@@ -194,7 +193,6 @@ impl Supervisor {
         &self,
         (balance, losses): (&mut Balance, &Losses),
         preferred: Option<NodeId>,
-        transferred: bool,
     ) {
         let (group, gate) = (&self.group, self.group.gate());
         // An election that began before a drain may be won after it. And a leader that nothing can connect to keeps its
@@ -212,10 +210,12 @@ impl Supervisor {
                 && peer_view.available_since(to).is_some()
                 && peer_view.gossip_arrives(to)
         };
+        let ready = elsewhere.is_some_and(is_ready);
         let check = Check {
             misplaced: elsewhere.is_some(),
-            ready: elsewhere.is_some_and(is_ready),
-            transferred,
+            ready,
+            // Until the preferred leader has answered this new one, it would seem to have been away since the transfer.
+            transferred: ready && self.take_deliberate_transfer(preferred),
             ready_checks: losses.ready_checks(),
         };
         if let (true, Some(to)) = (balance.check(check), elsewhere)
