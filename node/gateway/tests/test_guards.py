@@ -264,6 +264,7 @@ def test_a_listed_page_may_call_with_a_key_and_read_every_answer(rig: Rig, liste
     for answer in (preflight, without_key, rig.served(ask().plus(page))):
         assert answer.headers["access-control-allow-origin"] == page["origin"]
         assert "access-control-allow-credentials" not in answer.headers
+    assert "origin" not in rig.mock.received[-1].headers
 
     other = {"origin": "https://app.example.com.example.org"}
     assert rig.send_plain(Request(CHAT, b"", other | wishes, "OPTIONS")).status == (204 if listed == "*" else 403)

@@ -1,6 +1,6 @@
 //! What lets the web pages of `cors_origins` call the gateway (CORS).
 //!
-//! A page still needs a key. No answer allows cookies, since the gateway reads none.
+//! That changes nothing about who needs a key. No answer allows cookies, since the gateway reads none.
 
 use crate::limits::PREFLIGHT_KEPT_FOR;
 use http::header::{

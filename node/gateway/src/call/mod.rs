@@ -196,7 +196,12 @@ struct Exchange<'a> {
 }
 
 impl<'a> Exchange<'a> {
-    async fn run(&mut self, endpoint: Endpoint, parts: Parts, body: &mut RequestBody) -> Answer {
+    async fn run(
+        &mut self,
+        endpoint: Endpoint,
+        mut parts: Parts,
+        body: &mut RequestBody,
+    ) -> Answer {
         let (shared, bounds) = (&self.worker.shared, &self.config.bounds);
         if self.worker.sheds(self.record.began) {
             return Err(self.shed());
@@ -205,6 +210,10 @@ impl<'a> Exchange<'a> {
         let seen = (&mut *self.open, &mut *self.record);
         let key = judge(self.worker, seen, digest, &parts.headers).await?;
         let judged_at = Instant::now();
+        // An upstream would judge the page again, by a list of its own.
+        if AllowedOrigin::of(&self.config.cors_origins, &parts.headers).is_some() {
+            parts.headers.remove(ORIGIN);
+        }
         let wishes = request::wishes_of(&parts.headers)?;
         let identity = key.identity(&self.route.target, &wishes)?;
         self.caller_timeout = wishes.timeout;

@@ -210,7 +210,8 @@ impl Keys {
             let idle = lock(&self.table).idle(Instant::now());
             for digest in idle {
                 let asked_at = Instant::now();
-                let Some(verdict) = self.look_up_once(digest).await else {
+                let verdict = self.look_up_once(digest).await;
+                let Some(verdict) = verdict.filter(|it| !matches!(it, Verdict::Untold)) else {
                     break;
                 };
                 lock(&self.table).correct(digest, verdict, asked_at);
