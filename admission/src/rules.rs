@@ -581,8 +581,8 @@ impl Rules {
         self.includes(Rules::V6)
     }
 
-    /// A call that was reported as running and never sent counts nowhere. Before, it stayed in the provider's limits and in the
-    /// ledger's number of calls.
+    /// A call that was reported as running and never sent counts in no limit, and its grant not in the ledger. Before, it stayed in the
+    /// provider's limits and in the ledger's number of calls.
     pub(crate) const fn forgets_unsent_reports(self) -> bool {
         self.includes(Rules::V6)
     }

@@ -108,7 +108,7 @@ pub struct Admit {
     /// [`ROUTED_LABELS_MAX`](crate::limits::ROUTED_LABELS_MAX) others, and gets no prepaid grant. Refused before
     /// [`Rules::V5`](crate::Rules::V5).
     pub routing: Option<Box<Routing>>,
-    /// What is known of the caller. Ignored before [`Rules::V6`](crate::Rules::V6).
+    /// What is known of the caller. A leader leaves it out before [`Rules::V6`](crate::Rules::V6).
     pub asker: Asker,
 }
 

@@ -165,8 +165,8 @@ pub(crate) fn frees_capacity(operation: &Operation) -> bool {
     }
 }
 
-/// False for the release of a call that a provider has served. Transports and gateways do not wait for its answer, and it holds
-/// nobody back as a 429 does.
+/// False for the release of a call that a provider has served. It holds nobody back as a 429 does, and a caller that waits for
+/// its answer has waited far longer for the provider.
 fn is_urgent(operation: &Operation) -> bool {
     let Operation::Worker(WorkerOperation::Release(release)) = operation else {
         return true;
