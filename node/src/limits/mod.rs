@@ -49,9 +49,6 @@ pub const ENTRIES_IN_FLIGHT_MAX: usize = 4;
 /// While an entry is in flight, the next one waits until it has this many operations or is full, so that operations in
 /// quick succession share an entry.
 pub const PIPELINED_OPERATIONS_MIN: usize = 32;
-/// How long after a commit the releases of served calls wait for an ask to share an entry with. An entry costs a node as much as
-/// dozens of operations, and this is nothing beside a call to a provider.
-pub const RELEASES_LINGER_FOR: Duration = Duration::from_millis(2);
 /// An entry that is in flight for longer than this no longer delays the next one.
 pub const PIPELINE_WAIT_MAX: Duration = Duration::from_millis(20);
 /// On slow disks, it delays the next one for this part of the time that a commit may take. That time is three commits, so the

@@ -1,9 +1,8 @@
 //! Batches many operations into one log entry.
 //!
 //! Each shard has one [`Batcher`]. The first operation is proposed at once; while entries are in flight, the next one
-//! fills. Only the releases of served calls wait a moment for an ask. The queue is bounded in operations and bytes,
-//! with a part reserved for operations that free capacity. What does not fit is refused at once, and so is an ask whose
-//! deadline is nearer than recent `commit_times`.
+//! fills. The queue is bounded in operations and bytes, with a part reserved for operations that free capacity. What
+//! does not fit is refused at once, and so is an ask whose deadline is nearer than recent `commit_times`.
 //!
 //! Callers may be on other threads than the `pump`. They wake it only when it can propose, and get their answers in one
 //! `delivery` for each thread and entry.

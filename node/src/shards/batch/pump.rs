@@ -5,7 +5,7 @@ use super::queue::{Awaited, Queued, Waiter};
 use super::{Propose, Shared, SubmitError};
 use crate::limits::{
     ANSWERS_PER_TURN, COMMIT_WAIT_MAX, ENTRIES_IN_FLIGHT_MAX, PIPELINE_WAIT_MAX, QUEUE_WAIT_MAX,
-    RELEASES_LINGER_FOR, SLOW_PIPELINE_WAIT_PART, SWEEP_INTERVAL,
+    SLOW_PIPELINE_WAIT_PART, SWEEP_INTERVAL,
 };
 use crate::telemetry::metrics::BatchMetrics;
 use crate::telemetry::spans;
@@ -97,7 +97,6 @@ impl<P: Propose> Pump<P> {
     pub(super) async fn run(mut self) {
         // One timer for all turns of the loop: setting one takes a lock of the runtime.
         let mut sweep_due = pin!(tokio::time::sleep_until(self.next_sweep));
-        let mut linger_over = pin!(tokio::time::sleep_until(self.progress));
         loop {
             let now = Instant::now();
             if now >= self.next_sweep {
@@ -116,10 +115,6 @@ impl<P: Propose> Pump<P> {
                 return;
             }
             let busy = queued || self.proposing.is_some() || !self.in_flight.is_empty();
-            let lingers_until = self.lingers_until(now);
-            if let Some(until) = lingers_until.filter(|it| *it != linger_over.deadline()) {
-                linger_over.as_mut().reset(until);
-            }
             tokio::select! {
                 biased;
                 accepted = accepted(&mut self.proposing) => self.accepted(accepted),
@@ -128,7 +123,6 @@ impl<P: Propose> Pump<P> {
                 }
                 () = self.shared.changed.notified() => {}
                 () = &mut sweep_due, if busy => {}
-                () = &mut linger_over, if lingers_until.is_some() => {}
             }
         }
     }
@@ -138,13 +132,6 @@ impl<P: Propose> Pump<P> {
             .iter_mut()
             .map(|proposing| &mut proposing.entry)
             .chain(self.in_flight.values_mut())
-    }
-
-    /// Until when only an urgent submission is proposed. A shard that has just committed is likely to get an ask soon, whose entry the
-    /// others then share.
-    fn lingers_until(&self, now: Instant) -> Option<Instant> {
-        let is_idle = self.proposing.is_none() && self.in_flight.is_empty();
-        Some(self.progress + RELEASES_LINGER_FOR).filter(|until| is_idle && now < *until)
     }
 
     /// True if the next entry should be proposed now.
@@ -158,7 +145,6 @@ impl<P: Propose> Pump<P> {
                 Awaited::Other
             }
             Some(until) => Awaited::Enough { until },
-            None if self.lingers_until(now).is_some() => Awaited::Urgent,
             None => Awaited::Any,
         };
         queue.offers(awaited, now)

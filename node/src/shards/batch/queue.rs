@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::Span;
-use weir_admission::{CallOutcome, Operation, SystemOperation, WorkerOperation};
+use weir_admission::{Operation, SystemOperation, WorkerOperation};
 use weir_proto::stored::stored_bytes_max;
 use weir_raft::host::Spawner;
 
@@ -27,8 +27,6 @@ pub(super) struct Queued {
     bytes: usize,
     /// True if every operation frees capacity.
     frees_capacity: bool,
-    /// True if any operation [is urgent](is_urgent).
-    is_urgent: bool,
     answer: oneshot::Sender<Answer>,
     /// The caller's thread, if that serves only clients.
     thread: Option<Spawner>,
@@ -87,7 +85,6 @@ impl Queued {
         let frees_capacity = operations.iter().all(frees_capacity);
         let batch = spans::batch(operations.len());
         Queued {
-            is_urgent: operations.iter().any(is_urgent),
             operations,
             deadline,
             since,
@@ -165,23 +162,12 @@ pub(crate) fn frees_capacity(operation: &Operation) -> bool {
     }
 }
 
-/// False for the release of a call that a provider has served. It holds nobody back as a 429 does, and a caller that waits for
-/// its answer has waited far longer for the provider.
-fn is_urgent(operation: &Operation) -> bool {
-    let Operation::Worker(WorkerOperation::Release(release)) = operation else {
-        return true;
-    };
-    release.outcome != CallOutcome::Ok || release.response.is_none()
-}
-
 /// What the pump needs to propose the next entry.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) enum Awaited {
     /// Any submission.
     #[default]
     Any,
-    /// A submission that is urgent, or enough operations for an entry of their own.
-    Urgent,
     /// Enough operations for an entry beside those in flight, or any from this time on.
     Enough { until: Instant },
     /// Something else than a submission. The pump looks at the queue again by itself.
@@ -252,8 +238,9 @@ impl Queue {
         let has_it = match awaited {
             _ if self.is_empty() => false,
             Awaited::Any => true,
-            Awaited::Urgent => self.has_enough() || self.waiting.iter().any(|it| it.is_urgent),
-            Awaited::Enough { until } => until <= now || self.has_enough(),
+            Awaited::Enough { until } => {
+                until <= now || self.operations >= PIPELINED_OPERATIONS_MIN || self.has_full_entry()
+            }
             Awaited::Other => false,
         };
         self.awaited = if has_it { Awaited::Other } else { awaited };
@@ -323,9 +310,9 @@ impl Queue {
         }
     }
 
-    /// True if the queue holds so much that waiting for more would save little.
-    fn has_enough(&self) -> bool {
-        self.operations >= PIPELINED_OPERATIONS_MIN || self.bytes >= ENTRY_BYTES_MAX
+    /// True if the queue holds enough for a full entry.
+    fn has_full_entry(&self) -> bool {
+        self.operations >= ENTRY_OPERATIONS_MAX || self.bytes >= ENTRY_BYTES_MAX
     }
 
     pub(super) fn operations(&self) -> usize {

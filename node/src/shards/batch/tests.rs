@@ -6,8 +6,8 @@ use proptest::prelude::*;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use weir_admission::{
-    Admit, Amounts, CallOutcome, DimensionName, Extend, ExtendOutcome, GrantId, Principal,
-    PriorityName, Release, Stamp, TargetName, TenantName, WorkerOperation, WorkerOutcome,
+    Admit, Amounts, DimensionName, Extend, ExtendOutcome, GrantId, Principal, PriorityName, Stamp,
+    TargetName, TenantName, WorkerOperation, WorkerOutcome,
 };
 
 /// What happens to an entry that is proposed.
@@ -45,9 +45,6 @@ impl Log {
 fn number_of(operation: &Operation) -> u64 {
     if let Operation::Worker(WorkerOperation::Extend(extend)) = operation {
         return extend.grant.index;
-    }
-    if let Operation::Worker(WorkerOperation::Release(release)) = operation {
-        return release.grant.index;
     }
     let Operation::Worker(WorkerOperation::Admit(admit)) = operation else {
         panic!("not a test operation: {operation:?}")
@@ -127,24 +124,6 @@ fn extend(number: u64) -> Operation {
     })
 }
 
-/// The release of a call that a provider has answered.
-fn release(number: u64, outcome: CallOutcome) -> Operation {
-    Operation::from(Release {
-        target: TargetName::new("demo/chat").unwrap(),
-        principal: Principal::new("anonymous").unwrap(),
-        grant: GrantId {
-            index: number,
-            offset: 0,
-        },
-        actual: Amounts::default(),
-        outcome,
-        sent_late: None,
-        response: Some(Box::default()),
-        prepaid: None,
-        billing: Default::default(),
-    })
-}
-
 fn admit(number: u64) -> Operation {
     let requests = DimensionName::new("requests").unwrap();
     Operation::from(Admit {
@@ -217,31 +196,6 @@ async fn the_first_operation_is_proposed_at_once_and_the_next_share_an_entry() {
         assert_eq!(numbers(&completion.await), [number]);
     }
     assert_eq!(log.entries(), [vec![0], (1..9).collect::<Vec<_>>()]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn only_on_a_busy_shard_the_release_of_a_served_call_waits_briefly_for_an_ask() {
-    let log = Log::default();
-    let batcher = start(&log);
-    let takes = async |operation| {
-        let began = Instant::now();
-        batcher.answer(vec![operation], None).await.unwrap();
-        began.elapsed()
-    };
-    let commit = takes(admit(0)).await;
-    let throttled = CallOutcome::Throttled { retry_after: 0 };
-    assert_eq!(takes(release(1, throttled)).await, commit);
-    let alone = takes(release(2, CallOutcome::Ok)).await;
-    assert_eq!(alone, RELEASES_LINGER_FOR + commit);
-
-    let released = batcher.answer(vec![release(3, CallOutcome::Ok)], None);
-    tokio::time::sleep(RELEASES_LINGER_FOR / 2).await;
-    assert_eq!(takes(admit(4)).await, commit);
-    assert_eq!(numbers(&released.await), [3]);
-    assert_eq!(log.entries()[3], [3, 4]);
-
-    tokio::time::sleep(RELEASES_LINGER_FOR).await;
-    assert_eq!(takes(release(5, CallOutcome::Ok)).await, commit);
 }
 
 #[tokio::test(start_paused = true)]
