@@ -5,8 +5,8 @@
 //! are needed or old.
 
 use crate::limits::{
-    DRAIN_MAX, JOBS_IN_FLIGHT_MAX, JOBS_QUEUED_MAX, PROBE_MAX, PROBE_MIN, REFRESH_MAX, REFRESH_MIN,
-    RETRY_IN_MAX, RETRY_MAX, TICK,
+    CANCEL_RETRY_MAX, DRAIN_MAX, JOBS_IN_FLIGHT_MAX, JOBS_QUEUED_MAX, PROBE_MAX, PROBE_MIN,
+    REFRESH_MAX, REFRESH_MIN, RETRY_IN_MAX, RETRY_MAX, TICK,
 };
 use crate::lock::lock;
 use crate::outage::liveness;
@@ -33,7 +33,7 @@ pub(crate) struct BackgroundJob {
     pub(crate) kind: BackgroundJobKind,
     /// True if the request was sent before and not answered.
     pub(crate) again: bool,
-    /// The job is tried for [`RETRY_MAX`] from then, and a cancel from its turn if the shard answers. A release may be kept.
+    /// The job is tried for [`RETRY_MAX`] from then. A release outlasts a wait in a crowd, and may then be kept.
     pub(crate) queued_at: Instant,
 }
 
@@ -41,6 +41,8 @@ pub(crate) enum BackgroundJobKind {
     /// With the grant's charge, which is needed to [amend](Shared::amend) it.
     Release(Box<ReleaseRequest>, Charged),
     Cancel(CancelRequest),
+    /// Of an attempt whose ticket no caller has. Nobody can repeat its last ask, so it is safe however late it arrives.
+    CancelPrivate(CancelRequest),
     /// Sent only once: the next ask undoes the grant anyway.
     CancelOnce(CancelRequest),
 }
@@ -308,10 +310,23 @@ async fn run_job(shared: Arc<Shared>, shard: ShardKey, mut job: BackgroundJob) -
             }
         },
         BackgroundJobKind::Cancel(request) => {
-            let until = until.max(shared.shard_table.heard_at(shard) + RETRY_MAX);
             let sent = shared.deliver_on(&destination, &*request, try_timeout, until, job.again);
             sent.await.err()
         }
+        // A lost cancel leaves a grant that is billed although nothing was sent, so this one outlasts a slow shard.
+        BackgroundJobKind::CancelPrivate(request) => loop {
+            let heard_at = || shared.shard_table.heard_at(shard);
+            let (since, end) = (heard_at(), job.queued_at + CANCEL_RETRY_MAX);
+            let until = until.max(since + RETRY_MAX).min(end);
+            let sent = shared.deliver_on(&destination, &*request, try_timeout, until, job.again);
+            let failure = sent.await.err();
+            let is_unanswered = failure.as_ref().is_some_and(|it| !it.is_answer());
+            if !is_unanswered || heard_at() <= since || Instant::now() + PROBE_MIN >= end {
+                break failure;
+            }
+            job.again = true;
+            tokio::time::sleep(PROBE_MIN).await;
+        },
         BackgroundJobKind::CancelOnce(request) => {
             let timeout = shared.try_timeout(shard) * 2;
             if let Err(failure) = shared.send_to(&destination, &*request, timeout).await {

@@ -32,6 +32,8 @@ pub const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// How long an attempt, release, cancel, extension or report is retried. The cluster remembers settled
 /// admissions for longer, so it recognises every retry.
 pub const RETRY_MAX: Duration = Duration::from_micros(CLIENT_RETRY_MAX);
+/// How long the cancel of a waiting call is retried instead while its shard has a quorum: an election on the slowest disks, and the backlog after it.
+pub(crate) const CANCEL_RETRY_MAX: Duration = Duration::from_secs(60);
 /// A missing answer counts against a node only if the try lasted at least this long, or the try timeout if that
 /// is less: a shorter try says more about the deadline than about the cluster. The node itself must have had
 /// the request for this long, or for half of the try if that is less.

@@ -1,12 +1,12 @@
 //! Callers of the library and of HTTP, which ask for a target that never makes them wait.
 
 use serde_json::{Value, json};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::task::spawn_local;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use turmoil::Sim;
 use turmoil::net::TcpStream;
 use weir_chaos::load::overload::policy;
@@ -39,11 +39,7 @@ impl Callers {
     pub(super) fn start(sim: &mut Sim<'_>, cluster: &Cluster) -> Callers {
         let options = cluster.client_options();
         sim.client("operator", async move {
-            let mut policy = policy();
-            // No reply window is longer than a period.
-            (policy.limits[0].per_us, policy.limits[0].burst_us) = (10_000_000, None);
-            (Client::new(options)?.put_target(TARGET, policy, None)).await?;
-            Ok(())
+            put(&Client::new(options)?, TARGET).await
         });
         sim.run().unwrap();
         let (callers, options) = (Callers::default(), cluster.client_options());
@@ -102,4 +98,47 @@ impl Callers {
             sleep(CALL).await;
         }
     }
+}
+
+async fn put(client: &Client, target: &str) -> turmoil::Result {
+    let mut policy = policy();
+    // No reply window is longer than a period.
+    (policy.limits[0].per_us, policy.limits[0].burst_us) = (10_000_000, None);
+    client.put_target(target, policy, None).await?;
+    Ok(())
+}
+
+/// Starts callers of a target of their own, which give each call up after three seconds, and stop after `time`. Returns the
+/// target's open grants from then on.
+pub(super) fn start_hasty(
+    sim: &mut Sim<'_>,
+    cluster: &Cluster,
+    time: Duration,
+) -> Rc<Cell<Option<u64>>> {
+    const OWN: &str = "api/hasty";
+    let (options, open_grants) = (cluster.client_options(), Rc::new(Cell::new(None)));
+    let seen = open_grants.clone();
+    sim.client("hasty", async move {
+        let (client, end) = (Client::new(options)?, Instant::now() + time);
+        put(&client, OWN).await?;
+        let caller = async || {
+            while Instant::now() < end {
+                // Each needs its own id, or it would count as a retry of the others.
+                let call = Call::new(OWN, "acme", &policy().priorities[0].name).cost("requests", 1);
+                if let Ok(guard) = client
+                    .admit_wait(&call.deadline(Duration::from_secs(3)))
+                    .await
+                {
+                    spawn_local(guard.settle(Outcome::Ok, [("requests", 1)]));
+                }
+                sleep(CALL).await;
+            }
+        };
+        tokio::join!(caller(), caller(), caller(), caller());
+        loop {
+            seen.set(client.get_target(OWN).await.ok().map(|it| it.grants));
+            sleep(CALL).await;
+        }
+    });
+    open_grants
 }

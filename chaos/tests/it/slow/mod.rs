@@ -487,6 +487,35 @@ fn timeouts_grow_with_slow_disks_and_shrink_again() {
     }
 }
 
+/// Such a grant would be billed at an estimate when it expires.
+#[test]
+fn callers_that_give_up_on_a_slow_cluster_leave_no_grant_behind() {
+    for kill_after_s in [2, 4, 7, 10, 13, 1_000] {
+        // Two elections in a row take longer than a client usually retries.
+        let (mut run, mut kills) = (Run::quick(5), 0..2);
+        let open_grants = callers::start_hasty(&mut run.sim, &run.cluster, 30 * SECOND);
+        run.pass(2 * SECOND);
+        let slow = Conditions {
+            sync_delay_min: 3 * SECOND / 2,
+            sync_delay_max: 3 * SECOND / 2,
+            ..Conditions::default()
+        };
+        run.set_speed(slow, 2 * TICK);
+        for second in 0..35 {
+            if second >= kill_after_s
+                && let Some(leader) = run.cluster.leader_of(TARGET)
+                && kills.next().is_some()
+            {
+                run.cluster.kill(&mut run.sim, leader);
+            }
+            run.pass(SECOND);
+        }
+        run.set_speed(Conditions::default(), 2 * TICK);
+        run.pass(20 * SECOND);
+        assert_eq!(open_grants.get(), Some(0), "{kill_after_s}");
+    }
+}
+
 #[test]
 fn a_node_names_its_slow_disk_and_links_and_its_lost_directory() {
     let (mut run, node) = (Run::quick(3), NodeId(1));

@@ -225,7 +225,10 @@ impl AttemptDriver {
 impl Drop for AttemptDriver {
     fn drop(&mut self) {
         if self.state.cancels_on_drop() && self.ticket.ask > self.refused_up_to {
-            self.cancel_later(BackgroundJobKind::Cancel);
+            self.cancel_later(match self.paced_by == PacedBy::Driver && !self.has_ticket {
+                true => BackgroundJobKind::CancelPrivate,
+                false => BackgroundJobKind::Cancel,
+            });
         }
     }
 }
