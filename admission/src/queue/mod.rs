@@ -60,7 +60,7 @@ use crate::collections::paged_queue::PagedQueue;
 use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer, stored_fields};
 use crate::estimate::{Experience, Usage};
 use crate::invariant::Certain;
-use crate::limits::{UNDERSERVED_MEMORY, UNDERSERVED_NS};
+use crate::limits::{TENANT_MEMORY, UNDERSERVED_MEMORY, UNDERSERVED_NS};
 use crate::queue::ticket::QueuePlace;
 use crate::types::time::Time;
 use crate::types::units::{Share, Units};
@@ -174,6 +174,12 @@ impl FairQueue {
     /// True if any other tenant has state.
     pub(crate) fn has_other_than(&self, tenant: &TenantName) -> bool {
         self.by_tenant.count(tenant, self.tenants.len()) < self.tenants.len()
+    }
+
+    /// True if any other tenant has a call, or had one within [`TENANT_MEMORY`]. Few queues are kept for longer, so the search ends soon.
+    pub(crate) fn has_recent_other_than(&self, tenant: &TenantName, now: Time) -> bool {
+        let has_left = |it: &TenantQueue| it.is_idle() && it.idle_since.after(TENANT_MEMORY) <= now;
+        !(self.tenants).all(|_, queue| queue.tenant() == tenant || has_left(queue))
     }
 
     /// The number of a tenant's tickets in all its queues, but at most `most`.

@@ -56,10 +56,13 @@ impl State {
         self.targets.get(target)?.tenant_of(grant)
     }
 
-    /// True if a target remembers any tenant but this one. It forgets an idle tenant after about
+    /// True if any tenant but this one has a call at a target, or had one within
     /// [`TENANT_MEMORY`](crate::limits::TENANT_MEMORY).
     pub fn has_other_tenant(&self, target: &TargetName, tenant: &TenantName) -> bool {
-        (self.targets.get(target)).is_some_and(|it| it.fair_queue().has_other_than(tenant))
+        (self.targets.get(target)).is_some_and(|it| {
+            it.fair_queue()
+                .has_recent_other_than(tenant, self.now.into())
+        })
     }
 
     /// What a leader prices the calls of a grant by; `None` unless it is live or its booking is open, under a policy with

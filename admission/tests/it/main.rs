@@ -17,6 +17,7 @@ mod history;
 mod laws;
 mod make;
 mod near;
+mod neighbours;
 mod pitfalls;
 mod released;
 mod restore;
