@@ -4,8 +4,8 @@
 
 use super::WorkerRequest;
 use crate::limits::{
-    BRANCH_RETRIES_MAX, BRANCH_RETRY_AGE_MAX, CUT_OFF_AFTER, LINK_REQUESTS_MAX, RELINK_AFTER,
-    RETRY_HINT_MIN, ROUND_TRIP_FIRST,
+    BRANCH_RETRIES_MAX, BRANCH_RETRY_AGE_MAX, CUT_OFF_AFTER, LEADER_WAIT_MAX, LINK_REQUESTS_MAX,
+    RELINK_AFTER, RETRY_HINT_MIN, ROUND_TRIP_FIRST, SLOW_LEADER_FOR,
 };
 use crate::operation::{Answered, Checked};
 use crate::region::branch::Branches;
@@ -135,6 +135,8 @@ pub(super) struct Upstream {
     round_trip: Duration,
     /// The time that a commit needs on slow disks.
     slowness: Slowness,
+    /// When a commit last took longer than [`LEADER_WAIT_MAX`].
+    slow_at: Option<Instant>,
     /// When the first request since the leader's last answer was made.
     silent_since: Option<Instant>,
     is_cut_off: bool,
@@ -157,6 +159,7 @@ impl Upstream {
             reports_paused_until: Instant::now(),
             round_trip: ROUND_TRIP_FIRST,
             slowness: Slowness::default(),
+            slow_at: None,
             silent_since: None,
             is_cut_off: false,
         }
@@ -170,6 +173,12 @@ impl Upstream {
     /// True from [`CUT_OFF_AFTER`] without an answer, or longer on slow disks, until the next one.
     pub(super) fn is_cut_off(&self) -> bool {
         self.is_cut_off
+    }
+
+    /// How long a commit may take, if one has lately outlasted the usual wait; otherwise zero, so that a cut is noticed soon.
+    fn slow_commit(&self) -> Duration {
+        let slow_at = self.slow_at.filter(|at| at.elapsed() < SLOW_LEADER_FOR);
+        slow_at.map_or(Duration::ZERO, |_| self.slowness.unusual())
     }
 
     /// True if no worker's request is on its way.
@@ -189,7 +198,7 @@ impl Upstream {
 
     pub(super) fn relay(&mut self, mut request: WorkerRequest) {
         // An early deferral would keep the worker from learning how long a slow shard takes, so no ask would ever be answered.
-        request.answer_by = (request.answer_by).max(Instant::now() + self.slowness.unusual());
+        request.answer_by = (request.answer_by).max(Instant::now() + self.slow_commit());
         self.start(
             request.checked.write().map(Request::Operation),
             Purpose::WorkerRequest(request),
@@ -319,6 +328,9 @@ impl Upstream {
         }
         if matches!(reply, Reply::Answer(_) | Reply::Lent(_)) {
             self.slowness.committed(sent_at.elapsed());
+            if sent_at.elapsed() > LEADER_WAIT_MAX {
+                self.slow_at = Some(Instant::now());
+            }
         }
         self.silent_since = None;
         if std::mem::take(&mut self.is_cut_off) {
@@ -356,7 +368,7 @@ impl Upstream {
     /// Judges the leader's silence, and sends retries again.
     pub(super) fn tick(&mut self) {
         let silent_for = self.silent_since.map(|at| at.elapsed()).unwrap_or_default();
-        if silent_for >= CUT_OFF_AFTER.max(self.slowness.unusual())
+        if silent_for >= CUT_OFF_AFTER.max(self.slow_commit())
             && !std::mem::replace(&mut self.is_cut_off, true)
         {
             self.branches.metrics.cut_off.inc();
