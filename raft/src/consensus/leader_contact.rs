@@ -41,11 +41,10 @@ impl LeaderContact {
             Some((Instant::now(), term));
     }
 
-    /// This node is offered the lead in `term`. That replaces an earlier offer, whose transfer may have failed.
-    pub(crate) fn offer(&self, term: u64, is_chosen: bool) {
+    /// An operator has chosen this node to lead in `term`. That holds even if it gets there by an election.
+    pub(crate) fn choose(&self, term: u64) {
         let at = Instant::now();
-        *self.choice.lock().unwrap_or_else(PoisonError::into_inner) =
-            is_chosen.then_some(Choice { term, at });
+        *self.choice.lock().unwrap_or_else(PoisonError::into_inner) = Some(Choice { term, at });
     }
 
     /// When this node was chosen to lead in `term`, unless that was taken before.

@@ -235,10 +235,9 @@ impl PeerService for PeerHandler {
     async fn takes_lead(&self, request: Request<Envelope>) -> Answer {
         let (group, ()) = self.open(&request)?;
         let takes_lead = group.gate().accepts_leadership() && group.reaches_quorum();
-        let is_chosen = takes_lead && request.get_ref().is_chosen;
-        group
-            .contact()
-            .offer(group.metrics().current_term + 1, is_chosen);
+        if takes_lead && request.get_ref().is_chosen {
+            group.contact().choose(group.metrics().current_term + 1);
+        }
         self.answer(request.get_ref(), &takes_lead)
     }
 
