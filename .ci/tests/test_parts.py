@@ -42,6 +42,7 @@ def run(tmp_path):
         # Tests that were started in the background ignore interrupts, and the script would inherit that.
         command = ["env", "--default-signal=INT", "bash", copy / script, *arguments]
         done = subprocess.run(command, env=env, capture_output=True, text=True, check=False)
+        (tmp_path / "printed").write_text(done.stdout)
         results = dict(re.findall(r"^([\w-]+) +(ok|FAILED|skipped) +\d+ s +\d+ s$", done.stdout, re.MULTILINE))
         return done.returncode, results, [it.strip() for it in calls.read_text().splitlines()]
 
@@ -85,6 +86,13 @@ def test_a_failure_fails_the_run_and_stops_no_other_part(run, part, call):
     assert status == 1
     assert {name for name, result in results.items() if result != "ok"} == {part}
     assert results["proxies"] == "ok"
+
+
+def test_the_end_of_the_output_says_why_a_part_has_failed(run, tmp_path):
+    (tmp_path / ".ci/typescript").write_text("echo the reason; exit 1")
+    (tmp_path / ".ci/go").write_text("seq 1000")
+    run("run", "typescript", "go")
+    assert "the reason" in (tmp_path / "printed").read_text().splitlines()[-20:]
 
 
 def test_an_interrupted_run_lets_its_suite_clean_up_and_starts_no_other(run, tmp_path):

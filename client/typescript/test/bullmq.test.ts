@@ -7,12 +7,11 @@ import OpenAI from "openai";
 import { currentGrant, gated, type Processor } from "weir-client/bullmq";
 import { programs, project, runProgram } from "./support/guide.ts";
 import {
-  freePort,
   limit,
   ONE,
   Probe,
   SLOT,
-  Running,
+  startServer,
   target,
   tooSmall,
   until,
@@ -21,17 +20,10 @@ import {
   waiting,
 } from "./support/index.ts";
 
-const connection = { host: "127.0.0.1", port: await freePort() };
-const valkey = new Running("valkey-server", [
-  "--bind",
-  connection.host,
-  "--port",
-  String(connection.port),
-  "--save",
-  "",
-]);
-after(() => valkey.kill());
-await until(() => valkey.output.includes("Ready to accept"), "Valkey");
+const valkeyAt = (port: string) => ["--bind", "127.0.0.1", "--port", port, "--save", ""];
+const { server, port } = await startServer("valkey-server", valkeyAt, "Ready to accept");
+const connection = { host: "127.0.0.1", port };
+after(() => server.kill());
 
 function serve(t: TestContext, processor: Processor<Job, unknown>): { queue: Queue; ended: Job[] } {
   const [queue, ended] = [new Queue(crypto.randomUUID(), { connection }), new Array<Job>()];

@@ -10,23 +10,9 @@ import OpenAI from "openai";
 import { Weir } from "weir-client";
 import { currentGrant, weirPlugin } from "weir-client/temporal";
 import { programs, project, runProgram } from "./support/guide.ts";
-import {
-  freePort,
-  limit,
-  ONE,
-  SLOT,
-  Running,
-  target,
-  tooSmall,
-  until,
-  UPSTREAMS,
-  used,
-  waiting,
-} from "./support/index.ts";
+import { limit, ONE, SLOT, startServer, target, tooSmall, until, UPSTREAMS, used, waiting } from "./support/index.ts";
 import type { call, Work } from "./support/workflows.ts";
 
-const port = await freePort();
-const address = `127.0.0.1:${port}`;
 // A server that stalls while it hands a task straight to a worker loses that task. These send all through the backlog.
 const settings = [
   "matching.useNewMatcher=false",
@@ -34,8 +20,16 @@ const settings = [
   "matching.numTaskqueueReadPartitions=1",
   "matching.numTaskqueueWritePartitions=1",
 ].map((it) => `--dynamic-config-value=${it}`);
-const listening = ["--headless", "--ip", "127.0.0.1", "--port", String(port)];
-const server = new Running("temporal", ["server", "start-dev", ...listening, ...settings]);
+const temporalAt = (port: string) => [
+  "server",
+  "start-dev",
+  "--headless",
+  "--ip=127.0.0.1",
+  `--port=${port}`,
+  ...settings,
+];
+const { server, port } = await startServer("temporal", temporalAt, "Server:");
+const address = `127.0.0.1:${port}`;
 const logger = new DefaultLogger("ERROR");
 Runtime.install({ logger });
 
@@ -52,7 +46,6 @@ const workflowBundle = await bundleWorkflowCode({
   plugins,
   logger,
 });
-await until(() => server.output.includes(`:${port}`), "Temporal");
 
 function activity(work: Work): Promise<string> {
   if (work.url)

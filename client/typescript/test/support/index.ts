@@ -8,7 +8,7 @@ import type { AddressInfo } from "node:net";
 import { join, resolve } from "node:path";
 import type { TestContext } from "node:test";
 import { Weir, type Options } from "weir-client";
-import { directory, run, serve, WEIR_BIN } from "./process.ts";
+import { directory, run, Running, serve, until, WEIR_BIN } from "./process.ts";
 
 export * from "./process.ts";
 
@@ -21,6 +21,22 @@ export async function freePort(): Promise<number> {
   const { port } = server.address() as AddressInfo;
   await once(server.close(), "close");
   return port;
+}
+
+/** Starts another's server, and waits until it prints `ready`. If it ends instead, its port may have been taken meanwhile. */
+export async function startServer(
+  command: string,
+  argsFor: (port: string) => string[],
+  ready: string,
+): Promise<{ server: Running; port: number }> {
+  for (let tries = 0; tries < 3; tries++) {
+    const port = await freePort();
+    const server = new Running(command, argsFor(String(port)));
+    await until(() => server.hasEnded || server.output.includes(ready), command);
+    if (!server.hasEnded) return { server, port };
+    console.error(server.output);
+  }
+  throw new Error(`${command} does not start`);
 }
 
 /** The keys of a limit that starts empty, and may be used at once. */
