@@ -53,7 +53,7 @@ impl Consensus {
             .to(to)
             .map_err(|_| TransferError::NotReady(to))?;
         match connection
-            .takes_lead_of(self.id(), reason, self.election_min())
+            .takes_lead_of(self.id(), reason, self.lease())
             .await
             .ok()
         {
@@ -161,7 +161,7 @@ impl Consensus {
             .unwrap_or(0);
         ready.rotate_left(first);
         let preferred = self.preferred_leader();
-        ready.sort_by_key(|peer| Some(*peer) != preferred);
+        ready.sort_by_key(|peer| (!self.has_contact_with(*peer), Some(*peer) != preferred));
         for to in ready {
             let Err(error) = self.transfer(to, TransferReason::Routine).await else {
                 return;
@@ -186,14 +186,15 @@ impl Consensus {
         ready
     }
 
-    /// Whether a peer answered recently and has nearly all of the log.
+    /// Whether a peer answered recently and has nearly all of the log. A node that stops cannot wait until it has measured links that
+    /// have just become slow, so it leaves the first condition to the question with which a transfer begins.
     pub(crate) fn is_ready(&self, metrics: &Metrics, peer: NodeId) -> bool {
         let stored = metrics
             .replication
             .as_ref()
             .and_then(|by_node| by_node.get(&peer.0));
         let stored = stored.and_then(Option::as_ref).map(|id| id.index);
-        self.has_contact_with(peer)
+        (self.has_contact_with(peer) || self.gate().is_stopping())
             && stored.is_some_and(|stored| {
                 metrics.last_log_index.unwrap_or(0) <= stored.saturating_add(READY_LAG_ENTRIES)
             })
