@@ -7,7 +7,8 @@
 //! [`Shards`] also carries what a node keeps beside the replicated state: the `demand` of each region, the targets that have
 //! lately drawn a 429 (`throttles`), and the `profiles` by which it parses the responses of providers. `liveness` tells
 //! whether a shard that does not answer is slow or lost, `bookings` warns of prices that are guesses, and `refusals` has each
-//! tenant's last rejection. `unknown_upstreams` warns of names that a policy lacks.
+//! tenant's last rejection. `unknown_upstreams` warns of names that a policy lacks, and `slowness` remembers slow commits for those who
+//! wait for the next.
 
 pub mod batch;
 mod bookings;
@@ -18,6 +19,7 @@ mod liveness;
 mod profiles;
 mod recording;
 mod refusals;
+mod slowness;
 mod throttles;
 mod unknown_upstreams;
 
@@ -26,6 +28,7 @@ pub use self::recording::Recordings;
 
 pub(crate) use self::demand::{CallsByRegion, Demand};
 pub(crate) use self::refusals::Refusals;
+pub(crate) use self::slowness::RecentSlowness;
 
 use self::bookings::Bookings;
 pub(crate) use self::bookings::Course;

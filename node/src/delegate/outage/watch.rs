@@ -9,13 +9,13 @@ use crate::limits::{
     ASK_WITHIN, EVIDENCE_RECENT_FOR, FAILOVER_AFTER, OWN_DELAY_MIN, PROBE_EVERY, REVIEW_EVERY,
     SLOWNESS_COUNTS_FOR, STALLED_AFTER,
 };
+use crate::shards::RecentSlowness;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::{Instant, sleep, sleep_until};
 use weir_admission::ShardId;
-use weir_client::Slowness;
 use weir_proto::v1;
 
 /// Tells when this node last had evidence that a shard is live.
@@ -52,9 +52,7 @@ struct State {
     /// The time that the leader needs, as the branch has last named it.
     leader_within: Duration,
     /// The time that an ask gets because the shard is slow, or has outlived the timeouts of others.
-    slowness: Slowness,
-    /// When that was last set.
-    slowness_at: Option<Instant>,
+    slowness: RecentSlowness,
     answered_at: Option<Instant>,
     /// The present time without an answer. It is only set while a probe runs, so it cannot grow old unchecked.
     silence: Option<Silence>,
@@ -77,23 +75,6 @@ struct Silence {
     is_confirmed: bool,
     /// When the probe's timer last fired.
     awake_at: Instant,
-}
-
-impl State {
-    /// The slowness, unless the shard has not been asked for so long that it says nothing.
-    fn slowness(&self) -> Slowness {
-        let is_recent = |at: Instant| at.elapsed() < SLOWNESS_COUNTS_FOR;
-        match self.slowness_at.is_some_and(is_recent) {
-            true => self.slowness,
-            false => Slowness::default(),
-        }
-    }
-
-    fn change_slowness(&mut self, change: impl FnOnce(&mut Slowness)) {
-        self.slowness = self.slowness();
-        change(&mut self.slowness);
-        self.slowness_at = (!self.slowness.needed().is_zero()).then(Instant::now);
-    }
 }
 
 impl Watch {
@@ -127,19 +108,19 @@ impl Watch {
         }
         state.window.take_if(|it| it.is_over());
         self.end_silence(&mut state);
-        state.change_slowness(|it| it.committed(took));
+        (state.slowness).record(SLOWNESS_COUNTS_FOR, |it| it.committed(took));
     }
 
     /// The part of a reply window to set aside for the way to the leader and back. What is not needed costs no capacity once the
     /// call is released or confirmed.
     pub(in crate::delegate) fn own_delay(&self) -> Duration {
         let state = lock(&self.state);
-        OWN_DELAY_MIN + (state.delay * 2).max(state.slowness().unusual())
+        OWN_DELAY_MIN + (state.delay * 2).max(state.slowness.get().unusual())
     }
 
     /// How long a commit may take on slow disks; zero on others.
     pub(in crate::delegate) fn slow_commit(&self) -> Duration {
-        lock(&self.state).slowness().unusual()
+        lock(&self.state).slowness.get().unusual()
     }
 
     /// How long to wait for one decision.
@@ -150,7 +131,7 @@ impl Watch {
         } else {
             ASK_WITHIN
         };
-        (least.max(state.delay * 4)).max(state.leader_within.max(state.slowness().needed()))
+        (least.max(state.delay * 4)).max(state.leader_within.max(state.slowness.get().needed()))
     }
 
     /// True if a new ask has nothing to wait for.
@@ -221,7 +202,9 @@ impl Watch {
             // The time without a quorum says nothing about that of a commit.
             let commit = (silence.condition < Condition::Silent).then(|| silence.since.elapsed());
             let least = FAILOVER_AFTER.max(commit.unwrap_or_default());
-            state.change_slowness(|it| it.outlived(it.needed().max(least)));
+            (state.slowness).record(SLOWNESS_COUNTS_FOR, |it| {
+                it.outlived(it.needed().max(least))
+            });
         }
         if silence.condition >= Condition::Silent {
             state.window = Some(Window::new());

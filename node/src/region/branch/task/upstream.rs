@@ -11,13 +11,13 @@ use crate::operation::{Answered, Checked};
 use crate::region::branch::Branches;
 use crate::region::link::message::{read_answer, unreadable};
 use crate::region::link::{Link, lost, unsent};
+use crate::shards::RecentSlowness;
 use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::{GrantId, Lent, RenewOutcome, ShardId, TargetName};
-use weir_client::Slowness;
 use weir_proto::call::Answer;
 use weir_proto::convert::renew::read_response;
 use weir_proto::error::{Reason, Retry, WireError};
@@ -133,10 +133,8 @@ pub(super) struct Upstream {
     reports_paused_until: Instant,
     /// The longest of the recent ones.
     round_trip: Duration,
-    /// The time that a commit needs on slow disks.
-    slowness: Slowness,
-    /// When a commit last took longer than [`LEADER_WAIT_MAX`].
-    slow_at: Option<Instant>,
+    /// The time that a commit needs on slow disks. Only one that took longer than [`LEADER_WAIT_MAX`] makes it count.
+    slowness: RecentSlowness,
     /// When the first request since the leader's last answer was made.
     silent_since: Option<Instant>,
     is_cut_off: bool,
@@ -158,8 +156,7 @@ impl Upstream {
             postponed: VecDeque::new(),
             reports_paused_until: Instant::now(),
             round_trip: ROUND_TRIP_FIRST,
-            slowness: Slowness::default(),
-            slow_at: None,
+            slowness: RecentSlowness::default(),
             silent_since: None,
             is_cut_off: false,
         }
@@ -177,8 +174,7 @@ impl Upstream {
 
     /// How long a commit may take, if one has lately outlasted the usual wait; otherwise zero, so that a cut is noticed soon.
     fn slow_commit(&self) -> Duration {
-        let slow_at = self.slow_at.filter(|at| at.elapsed() < SLOW_LEADER_FOR);
-        slow_at.map_or(Duration::ZERO, |_| self.slowness.unusual())
+        self.slowness.get().unusual()
     }
 
     /// True if no worker's request is on its way.
@@ -327,10 +323,12 @@ impl Upstream {
             self.round_trip = sent_at.elapsed().max(self.round_trip / 8 * 7);
         }
         if matches!(reply, Reply::Answer(_) | Reply::Lent(_)) {
-            self.slowness.committed(sent_at.elapsed());
-            if sent_at.elapsed() > LEADER_WAIT_MAX {
-                self.slow_at = Some(Instant::now());
-            }
+            let took = sent_at.elapsed();
+            let lasts = match took > LEADER_WAIT_MAX {
+                true => SLOW_LEADER_FOR,
+                false => Duration::ZERO,
+            };
+            self.slowness.record(lasts, |it| it.committed(took));
         }
         self.silent_since = None;
         if std::mem::take(&mut self.is_cut_off) {
