@@ -4,6 +4,8 @@ use super::{Consensus, voters};
 use crate::limits::{READY_LAG_ENTRIES, TRANSFER_LEASES};
 use crate::types::{Metrics, TransferRequest, TransferResponse, TypeConfig, Vote, VoteRequest};
 use crate::{NodeId, TransferError};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
@@ -47,23 +49,37 @@ impl Consensus {
         if !self.is_ready(&metrics, to) {
             return Err(TransferError::NotReady(to));
         }
-        // If the peer refused the transfer, the shard would have no leader.
+        self.offer_lead(to, reason, self.election_min()).await?;
+        self.order_transfer(to).await
+    }
+
+    /// Asks a peer whether it takes the lead. If it refused the transfer itself, the shard would have no leader.
+    async fn offer_lead(
+        &self,
+        to: NodeId,
+        reason: TransferReason,
+        within: Duration,
+    ) -> Result<NodeId, TransferError> {
         let connection = self
             .connections()
             .to(to)
             .map_err(|_| TransferError::NotReady(to))?;
         match connection
-            .takes_lead_of(self.id(), reason, self.lease())
+            .takes_lead_of(self.id(), reason, within)
             .await
             .ok()
         {
-            Some(true) => {}
+            Some(true) => Ok(to),
             Some(false) if self.connections().peer_view().gossip_arrives(to) => {
-                return Err(TransferError::Declined(to));
+                Err(TransferError::Declined(to))
             }
             // A node whose gossip does not arrive has declined because it could not ask for votes.
-            Some(false) | None => return Err(TransferError::NotReady(to)),
+            Some(false) | None => Err(TransferError::NotReady(to)),
         }
+    }
+
+    /// Has a peer that has accepted the offer campaign, and waits until it leads.
+    async fn order_transfer(&self, to: NodeId) -> Result<(), TransferError> {
         let term = self.metrics().current_term;
         self.contact().transfer_begins(term);
         self.election().back(to);
@@ -95,7 +111,7 @@ impl Consensus {
     }
 
     /// How long a transfer may take.
-    fn transfer_within(&self) -> Duration {
+    pub(crate) fn transfer_within(&self) -> Duration {
         TRANSFER_LEASES * self.lease() + 2 * self.election().step()
     }
 
@@ -148,7 +164,31 @@ impl Consensus {
 
     /// Transfers leadership to any peer that accepts it.
     pub(crate) async fn hand_over(&self) {
+        if self.gate().is_stopping() && self.ready_peers().is_empty() {
+            return self.hand_over_to_first_answer().await;
+        }
         self.hand_over_to(|_| true).await;
+    }
+
+    /// On links that have just become slow no peer seems ready, and a node that stops cannot wait until it has measured them.
+    async fn hand_over_to_first_answer(&self) {
+        let metrics = self.metrics();
+        let is_awaited = |peer: &NodeId| {
+            *peer != self.node()
+                && has_log(&metrics, *peer)
+                && !self.connections().peer_view().is_missing(*peer)
+        };
+        let mut offers: FuturesUnordered<_> = (voters(&metrics).into_iter().filter(is_awaited))
+            .map(|peer| self.offer_lead(peer, TransferReason::Routine, self.lease()))
+            .collect();
+        while let Some(answer) = offers.next().await {
+            if let (Ok(to), true) = (answer, self.leads()) {
+                if let Err(error) = self.order_transfer(to).await {
+                    tracing::info!(shard = self.id().shard(), %error, "leadership not transferred");
+                }
+                return;
+            }
+        }
     }
 
     /// Transfers leadership to the first suitable peer that accepts it. After the preferred leader the order depends on the
@@ -161,7 +201,7 @@ impl Consensus {
             .unwrap_or(0);
         ready.rotate_left(first);
         let preferred = self.preferred_leader();
-        ready.sort_by_key(|peer| (!self.has_contact_with(*peer), Some(*peer) != preferred));
+        ready.sort_by_key(|peer| Some(*peer) != preferred);
         for to in ready {
             let Err(error) = self.transfer(to, TransferReason::Routine).await else {
                 return;
@@ -186,17 +226,20 @@ impl Consensus {
         ready
     }
 
-    /// Whether a peer answered recently and has nearly all of the log. A node that stops cannot wait until it has measured links that
-    /// have just become slow, so it leaves the first condition to the question with which a transfer begins.
+    /// Whether a peer answered recently and has nearly all of the log.
     pub(crate) fn is_ready(&self, metrics: &Metrics, peer: NodeId) -> bool {
-        let stored = metrics
-            .replication
-            .as_ref()
-            .and_then(|by_node| by_node.get(&peer.0));
-        let stored = stored.and_then(Option::as_ref).map(|id| id.index);
-        (self.has_contact_with(peer) || self.gate().is_stopping())
-            && stored.is_some_and(|stored| {
-                metrics.last_log_index.unwrap_or(0) <= stored.saturating_add(READY_LAG_ENTRIES)
-            })
+        self.has_contact_with(peer) && has_log(metrics, peer)
     }
+}
+
+/// Whether a peer has nearly all of this leader's log.
+fn has_log(metrics: &Metrics, peer: NodeId) -> bool {
+    let stored = metrics
+        .replication
+        .as_ref()
+        .and_then(|by_node| by_node.get(&peer.0));
+    let stored = stored.and_then(Option::as_ref).map(|id| id.index);
+    stored.is_some_and(|stored| {
+        metrics.last_log_index.unwrap_or(0) <= stored.saturating_add(READY_LAG_ENTRIES)
+    })
 }

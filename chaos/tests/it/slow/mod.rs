@@ -30,6 +30,8 @@ const RETRANSMISSION: Duration = Duration::from_millis(200);
 const OUTAGE_AFTER: Duration = Duration::from_secs(3);
 /// Time for a cluster that is quick again to give each shard back to its preferred leader.
 const BALANCED_WITHIN: Duration = Duration::from_secs(30);
+/// These have found faults: a stop just as links become slow.
+const HARD_SEEDS: [u64; 1] = [1035];
 
 /// What happens to one node of a cluster that has become slow.
 #[derive(Clone, Copy, Debug)]
@@ -441,7 +443,8 @@ fn check(cases: impl Iterator<Item = Case>) {
 
 #[test]
 fn a_slow_majority_elects_a_leader_and_is_no_outage() {
-    check(crate::seeds("SLOW_SEEDS", 0..24).map(Case::draw));
+    let seeds = crate::seeds("SLOW_SEEDS", 0..24).chain(HARD_SEEDS);
+    check(seeds.map(Case::draw));
 }
 
 #[test]
