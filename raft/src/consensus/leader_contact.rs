@@ -47,6 +47,12 @@ impl LeaderContact {
         *self.choice.lock().unwrap_or_else(PoisonError::into_inner) = Some(Choice { term, at });
     }
 
+    /// Forgets a choice for the coming `term` that is older than a transfer `takes`, so that a later transfer does not pass for it.
+    pub(crate) fn forget_failed_choice(&self, term: u64, takes: Duration) {
+        let mut choice = self.choice.lock().unwrap_or_else(PoisonError::into_inner);
+        choice.take_if(|it| it.term == term && it.at.elapsed() > takes);
+    }
+
     /// When this node was chosen to lead in `term`, unless that was taken before.
     pub(crate) fn take_choice(&self, term: u64) -> Option<Instant> {
         let mut choice = self.choice.lock().unwrap_or_else(PoisonError::into_inner);

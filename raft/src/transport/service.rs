@@ -235,8 +235,10 @@ impl PeerService for PeerHandler {
     async fn takes_lead(&self, request: Request<Envelope>) -> Answer {
         let (group, ()) = self.open(&request)?;
         let takes_lead = group.gate().accepts_leadership() && group.reaches_quorum();
+        let (contact, term) = (group.contact(), group.metrics().current_term + 1);
+        contact.forget_failed_choice(term, group.transfer_within());
         if takes_lead && request.get_ref().is_chosen {
-            group.contact().choose(group.metrics().current_term + 1);
+            contact.choose(term);
         }
         self.answer(request.get_ref(), &takes_lead)
     }
