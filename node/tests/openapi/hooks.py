@@ -14,3 +14,10 @@ def map_case(context: schemathesis.HookContext, case: schemathesis.Case) -> sche
         times = {name: value for name, value in case.body.items() if name.endswith("_ms")}
         case.body = {"target": "fuzz/a", "cost": {"requests": 1}, **times}
     return case
+
+
+@schemathesis.hook.apply_to(operation_id="removeMember")
+def filter_case(context: schemathesis.HookContext, case: schemathesis.Case) -> bool:
+    """Keeps the cluster whole. Schemathesis takes the text "1" for an invalid id, but in a query it is the number."""
+    given = (case.query or {}).get("node_id")
+    return not {str(it) for it in (given if isinstance(given, list) else [given])} & {"1", "2", "3"}
