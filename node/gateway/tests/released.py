@@ -185,6 +185,9 @@ def write(program: str, archive: Path, mock: Mock) -> None:
         # The folder then looks like one that was moved, and names no path of this machine.
         node_file = it.data / "node.toml"
         node_file.write_text(node_file.read_text().replace(str(it.root), "/nonexistent"))
+        # Programs since version 1.2 make this secret, and nothing here was sealed with it.
+        if (it.data / "seal.key").exists():
+            (it.data / "seal.key").write_text(secret("the-seals-of-a-test") + "\n")
         with tarfile.open(archive, "w:xz") as packed:
             for name in ("data", "weir.backup", "seen.json"):
                 packed.add(it.root / name, name, filter=lambda file: file.replace(uname="", gname="", deep=False))

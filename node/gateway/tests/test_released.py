@@ -18,7 +18,7 @@ from servers import NOT_READY, WEIR, eventually
 from upstream import Mock
 
 OLD = os.environ.get("WEIR_OLD_BIN")
-FROZEN = ["folder_v1_1.tar.xz"]
+FROZEN = ["folder_v1_1.tar.xz", "folder_v1_2.tar.xz"]
 FRESH = "fresh"
 
 
