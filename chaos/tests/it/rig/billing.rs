@@ -58,11 +58,11 @@ struct LedgerSums {
     estimated: u128,
 }
 
-/// A row of the spend, summed over all days. Running calls count with their upper bound.
+/// A row of the spend, summed over all days.
 #[derive(Debug, Default, PartialEq)]
 struct SpendSums {
-    calls: i64,
-    micro_usd: i64,
+    calls: u64,
+    pico_usd: u64,
 }
 
 /// A call that was admitted over HTTP, and is not released yet.
@@ -82,7 +82,12 @@ pub(crate) struct Billing {
     token: String,
     calls: u64,
     ledger: BTreeMap<RowKey, LedgerSums>,
-    spend: BTreeMap<RowKey, SpendSums>,
+    /// What the budgets count. Running calls have their upper bound, and each call is rounded up.
+    charged: BTreeMap<RowKey, SpendSums>,
+    /// All that the ledger has booked, also before it was taken.
+    booked: BTreeMap<RowKey, SpendSums>,
+    /// True from feature level 5. Before, the spend is what was charged.
+    is_spend_booked: bool,
     /// The tier of each tenant that was given terms, as an index of [`TIERS`], and its own cap in microdollars.
     terms: BTreeMap<String, (usize, Option<u64>)>,
     /// One grant from each node of the first program, which stays open until [`Billing::finish`].
@@ -109,9 +114,9 @@ fn price_of(number: u64, output: u64) -> u64 {
     input_of(number) * input_price + output * output_price
 }
 
-/// Budgets and the spend round each call up to a microdollar.
-fn micro_usd(pico_usd: u64) -> i64 {
-    pico_usd.div_ceil(PICO_PER_MICRO).try_into().unwrap()
+/// A budget rounds each call up to a microdollar.
+fn rounded_up(pico_usd: u64) -> u64 {
+    pico_usd.next_multiple_of(PICO_PER_MICRO)
 }
 
 /// What the callers do.
@@ -119,7 +124,8 @@ impl Billing {
     /// Fills a ledger, takes it, fills it again, sets terms, and leaves a grant of each node open. Returns `None` below
     /// feature level 4, which brought all of these. Access control must be on.
     pub(crate) async fn start_if_supported(rig: &Rig) -> Option<Billing> {
-        if rig.rules().await < Rules::V4 {
+        let rules = rig.rules().await;
+        if rules < Rules::V4 {
             return None;
         }
         let http = reqwest::Client::builder().no_proxy().timeout(REQUEST_MAX);
@@ -130,7 +136,9 @@ impl Billing {
             token: rig.cluster.token().unwrap().to_owned(),
             calls: 0,
             ledger: BTreeMap::new(),
-            spend: BTreeMap::new(),
+            charged: BTreeMap::new(),
+            booked: BTreeMap::new(),
+            is_spend_booked: rules >= Rules::V5,
             terms: BTreeMap::new(),
             first_grants: Vec::new(),
         };
@@ -171,9 +179,9 @@ impl Billing {
             }))
         };
         let (answer, _) = self.send(node, "/v1/admit", request).await;
-        let spend = self.spend.entry((tenant, model)).or_default();
-        spend.calls += 1;
-        spend.micro_usd += micro_usd(price_of(number, OUTPUT_MAX));
+        let charged = self.charged.entry((tenant, model)).or_default();
+        charged.calls += 1;
+        charged.pico_usd += rounded_up(price_of(number, OUTPUT_MAX));
         let text = answer["grant"].as_str().unwrap().to_owned();
         Grant { number, text }
     }
@@ -194,14 +202,17 @@ impl Billing {
         );
 
         let price = price_of(number, output.unwrap_or(OUTPUT_MAX));
-        let booked = self.ledger.entry(row_of(number)).or_default();
-        booked.calls += 1;
+        let row = self.ledger.entry(row_of(number)).or_default();
+        row.calls += 1;
         match output {
-            Some(_) => booked.settled += u128::from(price),
-            None => booked.estimated += u128::from(price),
+            Some(_) => row.settled += u128::from(price),
+            None => row.estimated += u128::from(price),
         }
-        let refund = micro_usd(price_of(number, OUTPUT_MAX)) - micro_usd(price);
-        self.spend.get_mut(&row_of(number)).unwrap().micro_usd -= refund;
+        let booked = self.booked.entry(row_of(number)).or_default();
+        booked.calls += 1;
+        booked.pico_usd += price;
+        let refund = rounded_up(price_of(number, OUTPUT_MAX)) - rounded_up(price);
+        self.charged.get_mut(&row_of(number)).unwrap().pico_usd -= refund;
     }
 
     /// Makes one call after another until `work` has ended.
@@ -300,21 +311,25 @@ impl Billing {
             assert_eq!(quota.terms.caps.get("budget").copied(), own_cap, "{tenant}");
             let budget = quota.limit("budget").unwrap();
             assert_eq!(budget.cap, own_cap.unwrap_or(tier_cap), "{tenant}");
-            let rows = self.spend.iter().filter(|((name, _), _)| name == tenant);
-            let used: i64 = rows.map(|(_, sums)| sums.micro_usd).sum();
-            assert_eq!(i64::try_from(budget.used), Ok(used), "{tenant}");
+            let rows = self.charged.iter().filter(|((name, _), _)| name == tenant);
+            let used: u64 = rows.map(|(_, sums)| sums.pico_usd).sum();
+            assert_eq!(budget.used, used / PICO_PER_MICRO, "{tenant}");
         }
     }
 
     /// Expects the spend of all nodes together to be exactly what the callers did.
     pub(crate) async fn assert_spend(&self) {
+        let expected = match self.is_spend_booked {
+            true => &self.booked,
+            false => &self.charged,
+        };
         let begun = Instant::now();
         let mut spend = self.read_spend().await;
-        while spend != self.spend && begun.elapsed() < SPEND_DELAY_MAX {
+        while spend != *expected && begun.elapsed() < SPEND_DELAY_MAX {
             sleep(Duration::from_millis(100)).await;
             spend = self.read_spend().await;
         }
-        assert_eq!(spend, self.spend, "the spend");
+        assert_eq!(spend, *expected, "the spend");
     }
 
     async fn read_spend(&self) -> BTreeMap<RowKey, SpendSums> {
@@ -330,8 +345,11 @@ impl Billing {
         for row in answer["rows"].as_array().unwrap() {
             let name = |field: &str| row[field].as_str().unwrap().to_owned();
             let sums = spend.entry((name("tenant"), name("model"))).or_default();
-            sums.calls += row["calls"].as_i64().unwrap();
-            sums.micro_usd += row["micro_usd"].as_i64().unwrap();
+            sums.calls += row["calls"].as_u64().unwrap();
+            sums.pico_usd += match self.is_spend_booked {
+                true => name("pico_usd").parse().unwrap(),
+                false => row["micro_usd"].as_u64().unwrap() * PICO_PER_MICRO,
+            };
         }
         spend
     }
