@@ -14,7 +14,9 @@ def test_the_mode_decides(provider: Provider, tmp_path: Path, mode: str, status:
     config = {"model_list": [deployment("chat", "openai/gpt-4o", provider.url)]}
     with proxy_of(tmp_path, config, 1, WEIR_SERVER=f"127.0.0.1:{free_port()}", WEIR_MODE=mode) as proxy:
         response = proxy.call("chat", "acme")
-    assert (response.status_code, len(provider.requests)) == (status, sent), response.text
+    # LiteLLM lists the models when it starts.
+    calls = [path for path, _ in provider.requests if path != "/v1/models"]
+    assert (response.status_code, len(calls)) == (status, sent), response.text
 
 
 def test_a_pass_through_request_is_gated_if_it_is_the_first(provider: Provider, tmp_path: Path) -> None:
