@@ -164,57 +164,68 @@ impl Consensus {
 
     /// Transfers leadership to any peer that accepts it.
     pub(crate) async fn hand_over(&self) {
-        if self.gate().is_stopping() && self.ready_peers().is_empty() {
-            return self.hand_over_to_first_answer().await;
-        }
         self.hand_over_to(|_| true).await;
     }
 
-    /// On links that have just become slow no peer seems ready, and a node that stops cannot wait until it has measured them.
-    async fn hand_over_to_first_answer(&self) {
-        let metrics = self.metrics();
-        let is_awaited = |peer: &NodeId| {
-            *peer != self.node()
-                && has_log(&metrics, *peer)
-                && !self.connections().peer_view().is_missing(*peer)
+    /// Transfers leadership to the first suitable peer that accepts it.
+    pub(crate) async fn hand_over_to(&self, suits: impl Fn(NodeId) -> bool) {
+        let Some(to) = self.first_to_accept(self.successors(suits)).await else {
+            return;
         };
-        let mut offers: FuturesUnordered<_> = (voters(&metrics).into_iter().filter(is_awaited))
-            .map(|peer| self.offer_lead(peer, TransferReason::Routine, self.lease()))
-            .collect();
-        while let Some(answer) = offers.next().await {
-            if let (Ok(to), true) = (answer, self.leads()) {
-                if let Err(error) = self.order_transfer(to).await {
-                    tracing::info!(shard = self.id().shard(), %error, "leadership not transferred");
-                }
+        // A second order in one term could split the vote.
+        let metrics = self.metrics();
+        let ordered_in = self.contact().last_transfer().map(|(_, term)| term);
+        if self.leads() && ordered_in != Some(metrics.current_term) {
+            if !voters(&metrics).contains(&to) {
                 return;
+            }
+            let Err(error) = self.order_transfer(to).await else {
+                return;
+            };
+            tracing::info!(shard = self.id().shard(), %error, "leadership not transferred");
+        }
+        // The term is over or ending. If this node wins the next, the caller tries again.
+        drop(self.successor().await);
+    }
+
+    /// Offers the lead to the `peers` in turn. A silent one holds up the next only briefly, and may still accept: its link may have
+    /// turned slow, and not be measured yet.
+    async fn first_to_accept(&self, peers: Vec<NodeId>) -> Option<NodeId> {
+        let offer = |to| self.offer_lead(to, TransferReason::Routine, self.lease());
+        let (mut peers, mut offers) = (peers.into_iter(), FuturesUnordered::new());
+        loop {
+            offers.extend(peers.next().map(offer));
+            if let Ok(answer) = tokio::time::timeout(self.election_min() / 2, offers.next()).await {
+                match answer? {
+                    Ok(to) => return Some(to),
+                    Err(error) => {
+                        tracing::info!(shard = self.id().shard(), %error, "leadership not transferred");
+                    }
+                }
             }
         }
     }
 
-    /// Transfers leadership to the first suitable peer that accepts it. After the preferred leader the order depends on the
-    /// shard, so that leadership of all shards does not go to one node.
-    pub(crate) async fn hand_over_to(&self, suits: impl Fn(NodeId) -> bool) {
-        let mut ready = self.ready_peers();
-        ready.retain(|peer| suits(*peer));
-        let first = (self.id().shard().unwrap_or(0) as usize)
-            .checked_rem(ready.len())
-            .unwrap_or(0);
-        ready.rotate_left(first);
-        let preferred = self.preferred_leader();
-        ready.sort_by_key(|peer| Some(*peer) != preferred);
-        for to in ready {
-            let Err(error) = self.transfer(to, TransferReason::Routine).await else {
-                return;
-            };
-            tracing::info!(shard = self.id().shard(), %error, "leadership not transferred");
-            if matches!(
-                error,
-                TransferError::Timeout(_) | TransferError::NotLeader { .. }
-            ) {
-                // The term is over and an election decides. If this node wins it, the caller tries again.
-                return drop(self.successor().await);
-            }
+    /// The suitable peers to which the lead is offered. After the preferred leader the order depends on the shard, so that
+    /// leadership of all shards does not go to one node.
+    fn successors(&self, suits: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
+        let (metrics, mut peers) = (self.metrics(), self.ready_peers());
+        // On links that have just become slow no peer seems ready, and a node that stops cannot wait until it has measured them.
+        if peers.is_empty() && self.gate().is_stopping() {
+            let peer_view = self.connections().peer_view();
+            peers = voters(&metrics);
+            peers.retain(|it| {
+                *it != self.node() && has_log(&metrics, *it) && !peer_view.is_missing(*it)
+            });
         }
+        peers.retain(|peer| suits(*peer));
+        let first = (self.id().shard().unwrap_or(0) as usize)
+            .checked_rem(peers.len())
+            .unwrap_or(0);
+        peers.rotate_left(first);
+        let preferred = self.preferred_leader();
+        peers.sort_by_key(|peer| Some(*peer) != preferred);
+        peers
     }
 
     /// The voters that are ready to lead now.
