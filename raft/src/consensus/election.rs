@@ -18,7 +18,7 @@ use crate::limits::{ELECTION_BACKOFF_DOUBLINGS_MAX, LEASE_ROUND_TRIPS, SYNC_AWAI
 use crate::membership::peer_view::PeerView;
 use crate::types::{LogId, Vote, VoteRequest, VoteResponse};
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -58,6 +58,8 @@ struct Ballot {
     claim: Option<(Instant, Precedence)>,
     /// The peers that have yet to answer such a request of this node, once for each.
     asked: Vec<NodeId>,
+    /// The last vote for this node that each peer has refused.
+    refused: BTreeMap<NodeId, Vote>,
 }
 
 impl Ballot {
@@ -151,6 +153,26 @@ impl Election {
         Ok(answer)
     }
 
+    /// Notes that a `peer` has refused this node's request for a `vote`.
+    pub(crate) fn refused(&self, vote: Vote, peer: NodeId) {
+        self.ballot().refused.insert(peer, vote);
+    }
+
+    /// True if this node campaigns, and the peers that have neither refused nor gone missing are too few to elect it.
+    fn has_lost(&self) -> bool {
+        let (others, ballot) = (self.0.rest.other_voters(), self.ballot());
+        let has_refused = |peer| {
+            ballot
+                .refused
+                .get(peer)
+                .is_some_and(|it| Some(*it) == ballot.vote)
+        };
+        let open = Vec::from_iter(others.iter().filter(|it| !has_refused(*it)));
+        drop(ballot);
+        let answering = open.iter().filter(|it| !self.0.peer_view.is_missing(***it));
+        open.len() < others.len() && answering.count() < others.len().div_ceil(2)
+    }
+
     /// Backs a candidate from now on, such as the node to which the lead is being transferred.
     pub(crate) fn back(&self, candidate: NodeId) {
         let mut ballot = self.ballot();
@@ -203,7 +225,7 @@ impl Election {
         true
     }
 
-    /// The candidate that this node backs now. One that no longer answers is not waited for.
+    /// The candidate that this node backs now. One that no longer answers is not waited for, and this node gives up once it has lost.
     fn backed(&self) -> Option<NodeId> {
         let (candidate, since) = self.ballot().backed?;
         let backoff = match self.0.rest.failed_terms().checked_sub(1) {
@@ -216,7 +238,11 @@ impl Election {
             (self.ballot().backed).take_if(|it| is_over && *it == (candidate, since));
             return None;
         }
-        (!self.0.peer_view.is_missing(candidate)).then_some(candidate)
+        let is_out = match candidate == self.0.own {
+            true => self.has_lost(),
+            false => self.0.peer_view.is_missing(candidate),
+        };
+        (!is_out).then_some(candidate)
     }
 
     /// True if the leader's silence is no longer than slow links explain. It sends a heartbeat only when the last was answered.

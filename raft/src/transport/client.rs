@@ -292,8 +292,12 @@ impl NetVote<TypeConfig> for PeerClient {
         option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
         let within = option.soft_ttl().max(VOTE_WITHIN);
-        self.call(Method::Vote, &VoteMessage::from(request), within)
-            .await
+        let (vote, message) = (request.vote, VoteMessage::from(request));
+        let answer: VoteResponse = self.call(Method::Vote, &message, within).await?;
+        if !answer.vote_granted {
+            self.election.refused(vote, self.to);
+        }
+        Ok(answer)
     }
 
     async fn pre_vote(
