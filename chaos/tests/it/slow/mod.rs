@@ -30,8 +30,8 @@ const RETRANSMISSION: Duration = Duration::from_millis(200);
 const OUTAGE_AFTER: Duration = Duration::from_secs(3);
 /// Time for a cluster that is quick again to give each shard back to its preferred leader.
 const BALANCED_WITHIN: Duration = Duration::from_secs(30);
-/// These have found faults: a stop just as links become slow.
-const HARD_SEEDS: [u64; 1] = [1035];
+/// These have found faults. Each has a stop just as links or disks become slow.
+const HARD_SEEDS: [u64; 4] = [1035, 30118, 30498, 31067];
 
 /// What happens to one node of a cluster that has become slow.
 #[derive(Clone, Copy, Debug)]
