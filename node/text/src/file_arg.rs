@@ -41,10 +41,11 @@ pub fn open(path: &Path) -> io::Result<File> {
 pub fn read(path: &Path, bytes_max: usize) -> io::Result<Vec<u8>> {
     let file = open(path)?;
     // A file tells its length, so the wrong one is refused unread.
-    let is_known_too_large = file.metadata().is_ok_and(|it| it.len() > bytes_max as u64);
-    let mut bytes = Vec::new();
+    let length = file.metadata().map_or(0, |it| it.len());
+    let room = usize::try_from(length).ok().filter(|it| *it <= bytes_max);
+    let mut bytes = Vec::with_capacity(room.unwrap_or_default());
     let mut limited = file.take((bytes_max as u64).saturating_add(1));
-    if is_known_too_large || limited.read_to_end(&mut bytes)? > bytes_max {
+    if room.is_none() || limited.read_to_end(&mut bytes)? > bytes_max {
         let rule = format!("must be at most {bytes_max} bytes; is it the right file?");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, rule));
     }

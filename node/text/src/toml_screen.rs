@@ -44,9 +44,14 @@ impl Level {
     fn cut(&mut self, text: &str, rest: &mut [u8], end: usize) -> Result<(), String> {
         let (start, [before, after]) = (std::mem::replace(&mut self.piece_start, end), self.frame);
         let piece = rest.get_mut(start..end).unwrap_or_default();
-        let file = format!("{before}{}{after}", String::from_utf8_lossy(piece));
+        // One comment or string can make a piece as large as the file, so it is copied only to frame it.
+        let mut file = String::from_utf8_lossy(piece);
+        if !before.is_empty() {
+            file = format!("{before}{file}{after}").into();
+        }
+        let parsed = DeTable::parse(&file).map(drop);
         piece.fill(b' ');
-        DeTable::parse(&file).map(drop).map_err(|error| {
+        parsed.map_err(|error| {
             let offset = start
                 + error
                     .span()
