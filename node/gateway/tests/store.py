@@ -5,7 +5,7 @@ It notes who has made each thing and who has used it, and repeats whatever a cal
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 from urllib.parse import unquote
 
@@ -118,7 +118,7 @@ class Store:
         whole = self.make("v1", **fields, steps=[{"type": "model_output", "content": [text]}])
         if not request.get("stream"):
             return Reply([dumps(whole)])
-        events = [
+        events: list[Mapping[str, object]] = [
             {"event_type": "interaction.created", "interaction": {"id": whole["id"], "status": "in_progress"}},
             {"event_type": "step.delta", "index": 0, "delta": text},
             {"event_type": "interaction.completed", "interaction": whole},

@@ -3,6 +3,7 @@
 import signal
 import socket
 import time
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from itertools import takewhile
 
@@ -36,7 +37,8 @@ def test_a_call_whose_connection_is_slow_to_open_stays_under_the_cap(rig: Rig) -
         with listener.accept()[0] as link, link.makefile("rb") as reader:
             link.settimeout(PATIENCE_S)
             for is_tunnel in (True, False, False):
-                head = b"".join(takewhile(bytes.strip, reader)).lower()
+                lines: Iterator[bytes] = takewhile(bytes.strip, reader)
+                head = b"".join(lines).lower()
                 if is_tunnel:
                     time.sleep(period_s / 2)
                     link.sendall(b"HTTP/1.1 200 OK\r\n\r\n")

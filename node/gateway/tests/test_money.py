@@ -132,7 +132,9 @@ WAVE = b"RIFF....WAVEfmt " + struct.pack("<IHHII", 16, 1, 1, 16_000, 32_000)
     ids=["characters", "audio tokens", "images", "wave", "compressed"],
 )
 def test_media_without_a_usage_are_estimated_from_the_request(rig: Rig, call: Request, prices: str, usd: float) -> None:
-    assert ledger_after(rig, call, prices, {}) == (0, pytest.approx(usd * 1e12, rel=0.02))
+    settled, estimated = ledger_after(rig, call, prices, {})
+    assert settled == 0
+    assert estimated == pytest.approx(usd * 1e12, rel=0.02)
 
 
 def test_a_price_for_requests_needs_no_usage(rig: Rig) -> None:

@@ -78,7 +78,8 @@ def test_a_key_comes_from_a_command_and_outlasts_its_failure(rig: Rig, tmp_path:
         return rig.mock.received[-1].headers["authorization"].removeprefix("Bearer ")
 
     print_key("hush-first")
-    config = routes(rig.mock.port) | {"log": {"filter": "trace"}}
+    config = routes(rig.mock.port)
+    config["log"] = {"filter": "trace"}
     del config["upstream"][0]["key_file"]
     config["upstream"][0]["key_command"] = ["sh", str(tmp_path / "command")]
     own = rig.gateway = rig.stack.enter_context(gateway(tmp_path / "own", rig.weir, config).running())
