@@ -33,7 +33,7 @@ pub(crate) struct BackgroundJob {
     pub(crate) kind: BackgroundJobKind,
     /// True if the request was sent before and not answered.
     pub(crate) again: bool,
-    /// The job is tried for [`RETRY_MAX`] from then. A release outlasts a wait in a crowd, and may then be kept.
+    /// The job is tried for [`RETRY_MAX`] from then. A release or a private cancel may outlast that.
     pub(crate) queued_at: Instant,
 }
 

@@ -176,7 +176,7 @@ impl FairQueue {
         self.by_tenant.count(tenant, self.tenants.len()) < self.tenants.len()
     }
 
-    /// True if any other tenant has a call, or had one within [`TENANT_MEMORY`]. Few queues are kept for longer, so the search ends soon.
+    /// True if any other tenant has a call, or had one within [`TENANT_MEMORY`].
     pub(crate) fn has_recent_other_than(&self, tenant: &TenantName, now: Time) -> bool {
         let has_left = |it: &TenantQueue| it.is_idle() && it.idle_since.after(TENANT_MEMORY) <= now;
         !(self.tenants).all(|_, queue| queue.tenant() == tenant || has_left(queue))
