@@ -16,8 +16,6 @@ struct State {
     began: Instant,
     current: Duration,
     previous: Duration,
-    /// When the sample began that is being taken.
-    running_since: Option<Instant>,
 }
 
 impl Peak {
@@ -26,7 +24,6 @@ impl Peak {
             began: Instant::now(),
             current: Duration::ZERO,
             previous: Duration::ZERO,
-            running_since: None,
         };
         Peak {
             period,
@@ -34,24 +31,15 @@ impl Peak {
         }
     }
 
-    /// Begins a sample, which counts with its time so far until it is recorded. So a slowdown shows before its first sample ends.
-    pub(crate) fn begin(&self) -> Instant {
-        *self.lock().running_since.insert(Instant::now())
-    }
-
     pub(crate) fn record(&self, sample: Duration) {
         let mut state = self.lock();
-        state.running_since = None;
         state.current = state.current.max(sample);
     }
 
     /// Zero without a recent sample.
     pub(crate) fn get(&self) -> Duration {
         let state = self.lock();
-        let running = state
-            .running_since
-            .map_or(Duration::ZERO, |it| it.elapsed());
-        state.current.max(state.previous).max(running)
+        state.current.max(state.previous)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
