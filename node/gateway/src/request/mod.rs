@@ -6,9 +6,8 @@
 //!
 //! [`route_of`], [`key_of`] and [`wishes_of`] need only the head. [`decode()`] and [`prepare`] follow once the body has arrived.
 
-// `path` makes a path safe to compare, `defaults` knows those of each API, `route` allows one, and `endpoint` says what it asks for.
-// `query`, `headers` and `body` each check their part, and `checks` the whole. `prepared` puts them together with the `costs` and the
-// `choice` of upstreams.
+// `path` makes a path safe to compare, `defaults` knows those of each API, and `endpoint` says what one asks for. `query`, `headers` and
+// `body` each check their part, and `checks` the whole. `prepared` puts them together with the `costs` and the `choice` of upstreams.
 mod body;
 mod checks;
 mod choice;
@@ -23,7 +22,6 @@ mod models;
 mod path;
 mod prepared;
 mod query;
-mod route;
 mod wishes;
 
 #[cfg(test)]
@@ -32,7 +30,7 @@ mod tests;
 pub use choice::Routing;
 pub(crate) use costs::Overdraft;
 pub use decode::{decode, is_encoded};
-pub use endpoint::Endpoint;
+pub use endpoint::{Endpoint, route_of};
 pub(crate) use headers::remove_hop_by_hop;
 pub use key::key_of;
 pub(crate) use models::{EMPTY_LIST, is_later_page, merged_models, names_none};
@@ -40,5 +38,4 @@ pub use models::{models_response, permits};
 pub(crate) use path::is_version;
 pub(crate) use prepared::Dialect;
 pub use prepared::{Prepared, prepare};
-pub use route::route_of;
 pub use wishes::{Wishes, wishes_of};

@@ -1,4 +1,8 @@
-//! What the path of a request asks for, and how an upstream spells that path.
+//! What the path of a request asks for, and how an upstream spells that path. `route` finds the route that allows it.
+
+mod route;
+
+pub use self::route::route_of;
 
 use super::body::Facts;
 use super::defaults::{self, Use};
@@ -58,7 +62,7 @@ pub(super) struct PathModel {
 }
 
 impl Endpoint {
-    pub(super) fn new(
+    fn new(
         api: Api,
         parts: &Parts,
         segments: Vec<Segment>,
@@ -302,7 +306,7 @@ impl Endpoint {
 }
 
 /// True if the route's `allow` has the path.
-pub(super) fn is_listed(route: &Route, parts: &Parts, rest: &[Segment]) -> bool {
+fn is_listed(route: &Route, parts: &Parts, rest: &[Segment]) -> bool {
     let texts = path::texts(rest);
     let allows = |rest: &str| {
         let with_slash = || {

@@ -1,11 +1,11 @@
 //! Finds the route of a request, and refuses a path that the route does not allow.
 
-use super::defaults::{self, Use};
-use super::endpoint::{Endpoint, is_listed};
-use super::path::{self, Segment};
+use super::{Endpoint, is_listed};
 use crate::config::{Allowed, Api, Route};
 use crate::description::PathClass;
 use crate::refusal::{Cause, Refusal, quoted};
+use crate::request::defaults::{self, Use};
+use crate::request::path::{self, Segment};
 use http::header::{ACCESS_CONTROL_REQUEST_METHOD, UPGRADE};
 use http::request::Parts;
 use http::{HeaderMap, Method};
