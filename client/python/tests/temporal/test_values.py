@@ -46,8 +46,7 @@ async def test_such_values_reach_the_cluster(rig: Rig, monkeypatch: pytest.Monke
     plugin = WeirPlugin(rig.client, activities=gates, usage=lambda _: {"tokens": np.int64(9)})
     async with rig.worker({"workflows": [OwnTenant], "plugins": [plugin]}):
         made = await rig.temporal.execute_workflow(OwnTenant.run, rig.job(), id=rig.queue, task_queue=rig.queue)
-    # A call whose answer is late asks again.
-    assert list(dict.fromkeys(tenants)) == [made, "42", "5"]
+    assert tenants == [made, "42", "5"]
     await rig.shows(tokens=3 * 9)
 
 
