@@ -6,7 +6,8 @@
 //! Every campaign begins with a pre-vote, which Weir's transport can refuse. A node *backs* the candidate to which it has given a
 //! pre-vote or its vote, which may be itself. For as long as the next step of that election can take, it neither asks for pre-votes
 //! nor gives one to anybody else. That time follows the measured [latency](super::latency), and grows with each term that
-//! commits nothing. In the first term of an election on a healthy cluster, it is shorter than the election timeout.
+//! commits nothing. In the first term of an election on a healthy cluster, it is shorter than the election timeout. A candidate that
+//! can no longer win stops backing itself at once, whereas its voters wait out that time.
 //!
 //! Votes are never refused here, so none of this bears on safety.
 
