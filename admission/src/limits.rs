@@ -113,6 +113,8 @@ pub const EXPIRE_MAX: Micros = 120 * SECOND;
 pub const PACED_PERIOD_MAX: Micros = 3_600 * SECOND;
 /// How long an idle tenant's finish tag and learned estimates are remembered at least.
 pub const TENANT_MEMORY: Micros = 600 * SECOND;
+/// The most queues that are searched for a recent tenant. A leader does that for each release, which must stay cheap.
+pub(crate) const QUEUES_SEARCHED_MAX: usize = 256;
 /// Cap on each sample of the average lateness of returning callers.
 pub const LATENESS_MAX: Micros = 200_000;
 /// Initial average lateness, before any measurement.

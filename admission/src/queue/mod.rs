@@ -60,7 +60,7 @@ use crate::collections::paged_queue::PagedQueue;
 use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer, stored_fields};
 use crate::estimate::{Experience, Usage};
 use crate::invariant::Certain;
-use crate::limits::{TENANT_MEMORY, UNDERSERVED_MEMORY, UNDERSERVED_NS};
+use crate::limits::{QUEUES_SEARCHED_MAX, TENANT_MEMORY, UNDERSERVED_MEMORY, UNDERSERVED_NS};
 use crate::queue::ticket::QueuePlace;
 use crate::types::time::Time;
 use crate::types::units::{Share, Units};
@@ -176,8 +176,12 @@ impl FairQueue {
         self.by_tenant.count(tenant, self.tenants.len()) < self.tenants.len()
     }
 
-    /// True if any other tenant has a call, or had one within [`TENANT_MEMORY`].
+    /// True if any other tenant has a call, or had one within [`TENANT_MEMORY`]. Among more than [`QUEUES_SEARCHED_MAX`]
+    /// queues, every tenant counts until it is forgotten.
     pub(crate) fn has_recent_other_than(&self, tenant: &TenantName, now: Time) -> bool {
+        if self.tenants.len() > QUEUES_SEARCHED_MAX {
+            return self.has_other_than(tenant);
+        }
         let has_left = |it: &TenantQueue| it.is_idle() && it.idle_since.after(TENANT_MEMORY) <= now;
         !(self.tenants).all(|_, queue| queue.tenant() == tenant || has_left(queue))
     }
