@@ -16,6 +16,8 @@ struct State {
     began: Instant,
     current: Duration,
     previous: Duration,
+    /// When the sample began that is being taken.
+    running_since: Option<Instant>,
 }
 
 impl Peak {
@@ -24,6 +26,7 @@ impl Peak {
             began: Instant::now(),
             current: Duration::ZERO,
             previous: Duration::ZERO,
+            running_since: None,
         };
         Peak {
             period,
@@ -31,8 +34,14 @@ impl Peak {
         }
     }
 
+    /// Begins a sample, which [`Peak::record`] ends.
+    pub(crate) fn begin(&self) -> Instant {
+        *self.lock().running_since.insert(Instant::now())
+    }
+
     pub(crate) fn record(&self, sample: Duration) {
         let mut state = self.lock();
+        state.running_since = None;
         state.current = state.current.max(sample);
     }
 
@@ -40,6 +49,12 @@ impl Peak {
     pub(crate) fn get(&self) -> Duration {
         let state = self.lock();
         state.current.max(state.previous)
+    }
+
+    /// Like [`Peak::get`], but a sample that has begun counts with its time so far.
+    pub(crate) fn with_running(&self) -> Duration {
+        let running = self.lock().running_since.map(|it| it.elapsed());
+        self.get().max(running.unwrap_or_default())
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

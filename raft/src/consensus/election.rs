@@ -233,7 +233,8 @@ impl Election {
             Some(more) => self.0.rest.lease() * (1 << more.min(ELECTION_BACKOFF_DOUBLINGS_MAX)),
             None => Duration::ZERO,
         };
-        if since.elapsed() >= self.step() + backoff {
+        let step = self.step().max(self.0.latencies.own_election_step());
+        if since.elapsed() >= step + backoff {
             // A slow sync that was under way may yet be measured, but a later slowdown must not bring the candidate back.
             let is_over = since.elapsed() >= SYNC_AWAITED_MAX;
             (self.ballot().backed).take_if(|it| is_over && *it == (candidate, since));

@@ -169,6 +169,12 @@ impl Latencies {
         ELECTION_STEP_SYNCS * self.sync(others) + LEASE_ROUND_TRIPS * self.round_trip(others)
     }
 
+    /// The least [step](Latencies::election_step) that this node's own disk explains. A sudden slowdown shows here before any sync has
+    /// ended, and before the peers have told of it.
+    pub(crate) fn own_election_step(&self) -> Duration {
+        ELECTION_STEP_SYNCS * self.0.syncs.with_running().min(SYNC_AWAITED_MAX)
+    }
+
     /// The time in which the voter that has measured this `latency` hears from a quorum; `None` if too few answer it.
     fn to_quorum(&self, latency: &Latency, others: &[NodeId]) -> Option<Duration> {
         let voters = others.iter().chain([&self.0.own]);

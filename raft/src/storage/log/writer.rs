@@ -272,7 +272,7 @@ impl Writer {
 
     fn begin_round(&self) -> Instant {
         self.counters.phase.fetch_add(1, Ordering::Relaxed);
-        Instant::now()
+        self.counters.syncs.begin()
     }
 
     /// Makes one write and one sync for these commands and the hard state of these groups.
