@@ -108,8 +108,8 @@ async fn put(client: &Client, target: &str) -> turmoil::Result {
     Ok(())
 }
 
-/// Starts callers of a target of their own, which give each call up after three seconds, and stop after `time`. Returns the
-/// target's open grants from then on.
+/// Starts callers of a target of their own, which give each call up early, and stop after `time`. Returns the target's open grants
+/// from then on.
 pub(super) fn start_hasty(
     sim: &mut Sim<'_>,
     cluster: &Cluster,
@@ -121,20 +121,33 @@ pub(super) fn start_hasty(
     sim.client("hasty", async move {
         let (client, end) = (Client::new(options)?, Instant::now() + time);
         put(&client, OWN).await?;
-        let caller = async || {
+        let waits = async |call: Call| {
+            let call = call.deadline(Duration::from_secs(3));
+            client.admit_wait(&call).await.ok()
+        };
+        let tries = async |call: Call| {
+            let answer = client.try_admit(&call, None);
+            match tokio::time::timeout(Duration::from_millis(200), answer).await {
+                Ok(Ok(weir_client::Answer::Admitted(guard))) => Some(guard),
+                _ => None,
+            }
+        };
+        let caller = async |is_patient: bool| {
             while Instant::now() < end {
                 // Each needs its own id, or it would count as a retry of the others.
                 let call = Call::new(OWN, "acme", &policy().priorities[0].name).cost("requests", 1);
-                if let Ok(guard) = client
-                    .admit_wait(&call.deadline(Duration::from_secs(3)))
-                    .await
-                {
+                let admitted = match is_patient {
+                    true => waits(call).await,
+                    false => tries(call).await,
+                };
+                if let Some(guard) = admitted {
                     spawn_local(guard.settle(Outcome::Ok, [("requests", 1)]));
                 }
                 sleep(CALL).await;
             }
         };
-        tokio::join!(caller(), caller(), caller(), caller());
+        let patient = || caller(true);
+        tokio::join!(patient(), patient(), patient(), patient(), caller(false));
         loop {
             seen.set(client.get_target(OWN).await.ok().map(|it| it.grants));
             sleep(CALL).await;

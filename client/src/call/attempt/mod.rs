@@ -225,7 +225,8 @@ impl AttemptDriver {
 impl Drop for AttemptDriver {
     fn drop(&mut self) {
         if self.state.cancels_on_drop() && self.ticket.ask > self.refused_up_to {
-            self.cancel_later(match self.paced_by == PacedBy::Driver && !self.has_ticket {
+            let keeps_ticket = self.paced_by == PacedBy::Driver || self.state.is_private();
+            self.cancel_later(match keeps_ticket && !self.has_ticket {
                 true => BackgroundJobKind::CancelPrivate,
                 false => BackgroundJobKind::Cancel,
             });
