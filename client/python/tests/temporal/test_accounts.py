@@ -83,9 +83,11 @@ async def test_a_new_worker_in_an_outage_keeps_a_call_out_of_a_spent_budget(
         before = len(rig.sleeps)
         await rig.run(rig.job({**GATE, "tenant": "other"}, prompts=["other"]))
         await until(lambda: len(rig.sleeps) > before + 1 or "spent" in rig.calls)
+        # Later, the worker's shutdown may send an attempt to sleep for a reason of its own.
+        why = rig.sleeps[-1]
         await spent.terminate()
     assert rig.calls == ["hello", "other"]
-    assert "a limit was spent" in rig.sleeps[-1]
+    assert "a limit was spent" in why
     await rig.replay(spent)
 
 

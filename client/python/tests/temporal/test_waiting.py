@@ -50,7 +50,7 @@ async def test_the_command_in_a_sleep_finds_the_call(rig: Rig, prefix: str) -> N
         await rig.run(job)
         await rig.start(job)
         await until(lambda: rig.sleeps)
-    program, command, *arguments = shlex.split(rig.sleeps[-1].partition("; see: ")[2])
+    program, command, *arguments = shlex.split(rig.sleeps[0].partition("; see: ")[2])
     assert (program, command) == ("weir", "ctl")
     answer = rig.weir.ctl(*arguments)
     assert (answer["known"]["holds"], answer["tenant"], answer["priority"]) == ("place", who["tenant"], who["priority"])
