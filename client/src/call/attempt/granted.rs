@@ -52,6 +52,7 @@ pub(super) struct ArrivedGrant {
 pub(crate) struct Resumption {
     call: Arc<CheckedCall>,
     ticket: Ticket,
+    has_ticket: bool,
     deadline_at: Option<Instant>,
     futile_renewals: u32,
 }
@@ -72,7 +73,7 @@ impl AttemptDriver {
             from.call.clone()
         };
         let mut attempt = AttemptDriver::new(owner, call, None, from.deadline_at);
-        attempt.ticket = from.ticket;
+        (attempt.ticket, attempt.has_ticket) = (from.ticket, from.has_ticket);
         attempt.next_try = NextTry::Repeated;
         attempt.note_late(missed);
         if !missed.can_grow() {
@@ -160,6 +161,7 @@ impl AttemptDriver {
             resumption: Resumption {
                 call: self.call.clone(),
                 ticket: self.ticket,
+                has_ticket: self.has_ticket,
                 deadline_at: self.deadline_at,
                 futile_renewals: std::mem::take(&mut self.futile_renewals),
             },
