@@ -50,7 +50,16 @@ impl Consensus {
             return Err(TransferError::NotReady(to));
         }
         self.offer_lead(to, reason, self.election_min()).await?;
-        self.order_transfer(to).await
+        match self.may_order_transfer() {
+            true => self.order_transfer(to).await,
+            false => self.taken_over_by(to).await,
+        }
+    }
+
+    /// True if this node leads, and has ordered no transfer in this term. A second order could split the vote.
+    fn may_order_transfer(&self) -> bool {
+        let ordered_in = self.contact().last_transfer().map(|(_, term)| term);
+        self.leads() && ordered_in != Some(self.metrics().current_term)
     }
 
     /// Asks a peer whether it takes the lead. If it refused the transfer itself, the shard would have no leader.
@@ -87,6 +96,10 @@ impl Consensus {
         ordered.map_err(|_| TransferError::Stopped)?;
         // A task of its own, since the caller may give up.
         tokio::spawn(self.clone().step_down_at_deadline(term, to));
+        self.taken_over_by(to).await
+    }
+
+    async fn taken_over_by(&self, to: NodeId) -> Result<(), TransferError> {
         match self.successor().await? {
             Some(leader) if leader == to => Ok(()),
             // A third node may have won.
@@ -172,11 +185,8 @@ impl Consensus {
         let Some(to) = self.first_to_accept(self.successors(suits)).await else {
             return;
         };
-        // A second order in one term could split the vote.
-        let metrics = self.metrics();
-        let ordered_in = self.contact().last_transfer().map(|(_, term)| term);
-        if self.leads() && ordered_in != Some(metrics.current_term) {
-            if !voters(&metrics).contains(&to) {
+        if self.may_order_transfer() {
+            if !voters(&self.metrics()).contains(&to) {
                 return;
             }
             let Err(error) = self.order_transfer(to).await else {
