@@ -44,7 +44,7 @@ class Run:
 
     def is_timed(self) -> bool:
         """True if a step judges when or how often things arrive. Among many other runs, it would judge their stalls."""
-        judged = ("first_within_ms", "first_asks_max", "pause_kept", "asks", "percent_since_fault")
+        judged = ("first_within_ms", "first_asks_max", "pause_kept", "asks", "percent_since_fault", "window", "gap_ms")
         return any(getattr(step, name, None) for step in self.scenario.steps for name in judged)
 
 

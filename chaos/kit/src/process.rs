@@ -65,9 +65,12 @@ impl Process {
         Ok(kill_process(self.pid, signal)?)
     }
 
-    /// SIGSTOP: the process stands still, but its sockets stay open.
+    /// SIGSTOP: the process stands still, but its sockets stay open. Returns when all its threads have stopped.
     pub fn pause(&self) -> anyhow::Result<()> {
-        self.signal(Signal::STOP)
+        self.signal(Signal::STOP)?;
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        rustix::io::retry_on_intr(|| waitid(WaitId::Pid(self.pid), options))?;
+        Ok(())
     }
 
     /// SIGCONT: the process continues.

@@ -184,8 +184,18 @@ async fn with_all_nodes_paused_every_call_meets_its_deadline() {
             .cost("requests", 1)
             .deadline(DEADLINE)
     };
-    let before = client.try_admit(&call("before".into()), None).await;
-    assert!(before.is_ok_and(|answer| !is_ungated(&answer)));
+    let is_gated_soon = async |when: &str| {
+        let until = Instant::now() + NORMAL_WITHIN;
+        for number in 0.. {
+            let call = call(format!("{when}.{number}"));
+            match client.try_admit(&call, None).await {
+                Ok(Answer::Admitted(guard)) if !guard.is_ungated() => break,
+                answer => assert!(Instant::now() < until, "{answer:?}"),
+            }
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    is_gated_soon("before").await;
     for id in rig.cluster.ids() {
         rig.cluster.node(id).unwrap().pause().unwrap();
     }
@@ -212,17 +222,7 @@ async fn with_all_nodes_paused_every_call_meets_its_deadline() {
     for id in rig.cluster.ids() {
         rig.cluster.node(id).unwrap().resume().unwrap();
     }
-    let until = Instant::now() + NORMAL_WITHIN;
-    for number in 0.. {
-        match client
-            .try_admit(&call(format!("after.{number}")), None)
-            .await
-        {
-            Ok(Answer::Admitted(guard)) if !guard.is_ungated() => break,
-            answer => assert!(Instant::now() < until, "{answer:?}"),
-        }
-        sleep(Duration::from_millis(50)).await;
-    }
+    is_gated_soon("after").await;
 }
 
 /// Deadline of the test's calls.

@@ -97,7 +97,10 @@ async fn simultaneous_calls_at_all_nodes_respect_the_cap() {
         .map(|number| {
             let mut addresses = addresses.clone();
             addresses.rotate_left(number % nodes);
-            Client::new(Options::new(addresses)).unwrap()
+            // Patient, so that the cluster decides each call, also on a busy machine.
+            let patience = Duration::from_secs(10);
+            let options = Options::new(addresses).try_timeout(patience);
+            Client::new(options.answer_within(patience).ungated_after(6 * patience)).unwrap()
         })
         .collect();
     for round in 0..50 {

@@ -99,12 +99,14 @@ async fn full_node(files: u32) -> (Cluster, String) {
     (cluster, answer["grant"].as_str().unwrap().into())
 }
 
+async fn are_waiting(cluster: &Cluster, calls: u32) -> bool {
+    let metrics = cluster.host(1).metrics().await.unwrap();
+    let sum = |name| metrics.sum(name, "").unwrap_or(0.0);
+    ["weir_long_polls", "weir_queue_depth"].map(sum) == [f64::from(calls); 2]
+}
+
 async fn until_waiting(cluster: &Cluster, calls: u32) {
-    let wait = async || {
-        let metrics = cluster.host(1).metrics().await.unwrap();
-        let sum = |name| metrics.sum(name, "").unwrap_or(0.0);
-        ["weir_long_polls", "weir_queue_depth"].map(sum) == [f64::from(calls); 2]
-    };
+    let wait = async || are_waiting(cluster, calls).await;
     assert!(until(PATIENCE, wait).await, "{calls} calls never wait");
 }
 
@@ -236,12 +238,24 @@ async fn a_long_poll_takes_at_most_20_kb() {
     let (cluster, _) = full_node(4096).await;
     let resident = || cluster.node(1).unwrap().resident_bytes().unwrap();
     let (mut sizes, mut polls) = (vec![resident()], Vec::new());
-    for count in 1..=POLLS {
+    let new_poll = async || {
         let mut poll = Connection::open(&cluster.address(1)).await.unwrap();
         poll.send("/v1/admit", &call(120_000)).await.unwrap();
-        polls.push(poll);
+        poll
+    };
+    for count in 1..=POLLS {
+        polls.push(new_poll().await);
         if count % WAVE == 0 {
-            until_waiting(&cluster, count).await;
+            let all_wait = async || {
+                // A node that lags on a busy machine refuses some, which then ask again.
+                for poll in polls.iter_mut().filter(|it| it.has_answer()) {
+                    let answer = poll.answer().await.unwrap();
+                    assert!(answer.body.contains("OVERLOADED"), "{answer:?}");
+                    *poll = new_poll().await;
+                }
+                are_waiting(&cluster, count).await
+            };
+            assert!(until(PATIENCE, all_wait).await, "{count} calls never wait");
             sizes.push(resident());
         }
     }

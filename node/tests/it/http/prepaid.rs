@@ -412,7 +412,9 @@ async fn calls_ask_singly_without_the_setting_and_where_they_need_a_slot() {
         for _ in 0..3 {
             eventually("a hot key", &mut is_hot).await;
         }
-        assert_eq!(target(&cluster).await.grants, calls);
+        // A call that the node has given up is cancelled in the background, and sent again.
+        let is_exact = async || (target(&cluster).await.grants == calls).then_some(());
+        eventually("one grant for each call", is_exact).await;
     }
 }
 
