@@ -62,7 +62,9 @@ class DevCluster:
 @contextmanager
 def dev_cluster(directory: Path) -> Iterator[DevCluster]:
     (directory / "weir").symlink_to(Path(WEIR).resolve())
-    port, provider, log = dev_port(), free_port(), directory / "weir.log"
+    port, log = dev_port(), directory / "weir.log"
+    # The ports of the nodes are still free too.
+    provider = next(it for it in iter(free_port, None) if not port <= it <= port + 22)
     with running([WEIR, "dev", "--port", port, "--provider-port", provider, "--data", "data"], log):
         eventually(lambda: "admit" in log.read_text(), "weir dev prints its commands")
         yield DevCluster(directory, f"127.0.0.1:{port}", f"127.0.0.1:{provider}")

@@ -200,6 +200,10 @@ class Cluster(Nodes):
         """Calls of all priorities that are `waiting`, or were `admitted`, `deferred` or `throttled`."""
         return sum(priority[what] for priority in self.ctl("target", target)["priorities"])
 
+    def admitted(self, target: str) -> int:
+        """Without the grants that came too late to be used."""
+        return sum(it["admitted"] - it["late"] for it in self.ctl("target", target)["priorities"])
+
     def target(
         self,
         caps: Mapping[str, int],

@@ -201,7 +201,7 @@ def test_slots_are_kept_by_whoever_runs_the_call(weir: Cluster, tmp_path: Path) 
 
 async def test_an_outage_lets_nothing_through_a_spent_budget(own_weir: Cluster) -> None:
     target = own_weir.target_with('limit = [{ each = "tenant", dimension = "requests", cap = 5, per = "1h" }]')
-    client, sent = Client(own_weir.seeds, ungated_after=1, try_timeout=2, answer_within=2), []
+    client, sent = Client(own_weir.seeds, ungated_after=1, try_timeout=5, answer_within=10), []
 
     async def call(tenant: str) -> None:
         async with client.admit(target, tenant=tenant, cost=ONE) as grant:

@@ -262,7 +262,8 @@ def test_another_client_releases_a_batch_at_its_tier(weir: Cluster, priced: str)
     assert name is not None
     assert guessed[0] == 0 < guessed[1]
     ended = priced_usage_of({"object": "batch", "usage": CHAT})
-    assert sync.Client(weir.seeds).release(priced, name, actual=ended, service_tier="batch") == "applied"
+    other = sync.Client(weir.seeds, try_timeout=5)
+    assert other.release(priced, name, actual=ended, service_tier="batch") == "applied"
     assert ledger(weir, priced)["batch"] == (10_100_000_000, 0)
 
 

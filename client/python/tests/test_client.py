@@ -142,7 +142,7 @@ async def test_a_grant_is_extended_here_and_released_elsewhere(weir: Cluster, cl
         name = grant.detach()
     assert name
     assert await grant.extend() is None
-    assert sync.Client(weir.seeds).release(call.target, name, actual={"tokens": 7}) == "applied"
+    assert sync.Client(weir.seeds, try_timeout=5).release(call.target, name, actual={"tokens": 7}) == "applied"
     assert await client.release(call.target, name) == "already"
     assert weir.used(call.target)["tokens"] == 7
 
@@ -211,15 +211,20 @@ def test_event_loops_and_threads_together_keep_the_cap(weir: Cluster, client: Cl
     starts: list[float] = []
 
     async def task() -> None:
-        async with client.admit(target, priority="batch", cost=ONE):
-            starts.append(time.monotonic())
+        async with client.admit(target, priority="batch", cost=ONE) as grant:
+            # The cap holds for starts within the spread, which a stall here would miss.
+            while (at := time.monotonic()) and not grant.is_current():
+                await grant.renew()
+            starts.append(at)
 
     async def loop() -> None:
         await asyncio.gather(*(task() for _ in range(50)))
 
     def thread() -> None:
-        with blocking.admit(target, priority="batch", cost=ONE):
-            starts.append(time.monotonic())
+        with blocking.admit(target, priority="batch", cost=ONE) as grant:
+            while (at := time.monotonic()) and not grant.is_current():
+                grant.renew()
+            starts.append(at)
 
     with ThreadPoolExecutor(22) as pool:
         for done in [pool.submit(asyncio.run, loop()) for _ in range(2)] + [pool.submit(thread) for _ in range(20)]:

@@ -212,6 +212,8 @@ def test_celery_with_a_transport(weir: Cluster, provider: Provider, tmp_path: Pa
         with running([sys.executable, "-m", "celery", "--app", "tasks", "worker", *flags], log):
             send: Any = sender.send_task
             assert send("tasks.ask", ["first", "acme"]).get(60) == "Hi"
+            # An SDK's first call can outlast a turn, and the next call has to find none.
+            llm.spend_turn("acme")
             held, free = send("tasks.several", [["one", "two"], "acme"]), send("tasks.ask", ["free", "globex"])
             assert (free.get(60), held.get(60)) == ("Hi", ["Hi", "Hi"])
             assert provider.prompts() == ["first", "free", "one", "two"]

@@ -75,7 +75,7 @@ async def test_an_asyncio_block_reports_the_limits_in_the_headers(
         await sdk.chat.completions.create(**CHAT)
     assert (await grant.verdict()).kind == "ok"
     assert "765432" in json.dumps(weir.ctl("target", routed.target))
-    assert weir.count(routed.target, "admitted") == 1
+    assert weir.admitted(routed.target) == 1
 
 
 def test_an_engine_that_also_reads_the_result_charges_once(client: Client, sdk: Any, metered: Call) -> None:

@@ -60,7 +60,7 @@ def test_a_missing_priority_means_the_only_one(weir: Cluster) -> None:
         deferral = client.try_admit(call)
         assert isinstance(deferral, Deferral)
         assert client.cancel(call, deferral.ticket) == "place_dropped"
-    assert weir.count(target, "admitted") == 1
+    assert weir.admitted(target) == 1
 
 
 def test_a_missing_priority_among_several_is_refused_with_their_names(weir: Cluster, call: Call) -> None:

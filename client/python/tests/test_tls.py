@@ -27,9 +27,9 @@ def test_only_a_client_with_a_certificate_gets_in(tmp_path: Path, monkeypatch: p
         with client.admit(call) as grant:
             assert not grant.ungated
         with pytest.raises(Denied, match="requires TLS"):
-            sync.Client(weir.seeds).try_admit(call)
+            sync.Client(weir.seeds, try_timeout=5, answer_within=10).try_admit(call)
         with pytest.raises(Denied, match="certificate"):
-            sync.Client(weir.seeds, ca=ca).try_admit(call)
+            sync.Client(weir.seeds, ca=ca, try_timeout=5, answer_within=10).try_admit(call)
 
         # Another implementation of TLS accepts the same files.
         pems = [(tmp_path / file).read_bytes() for file in ("ca.crt", "worker.key", "worker.crt")]

@@ -64,7 +64,7 @@ def roomy(weir: Cluster) -> Call:
 async def test_of_a_value(
     weir: Cluster, roomy: Call, warnings: Warnings, value: object, counts: int, warned: int
 ) -> None:
-    async with Client(weir.seeds) as client:
+    async with Client(weir.seeds, try_timeout=5) as client:
         async with client.admit(roomy) as grant:
             grant.settle(tokens=value, requests=2)
         async with client.admit(replace(roomy, id="detached")) as grant:

@@ -5,6 +5,7 @@ import uuid
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +25,7 @@ Handle = WorkflowHandle[Any, Any]
 CAPS = {"requests": 1000, "tokens": 100_000}
 COST = {"requests": 1, "tokens": 800}
 ANSWER = {"usage": {"total_tokens": 123}}
+QUICK_HEARTBEATS = {"max_heartbeat_throttle_interval": timedelta(milliseconds=100)}
 
 WAYS: dict[str, dict[str, Any]] = {"retry": {}, "timer": {"attempts": 1}, "local": {"local": True}}
 each_way = pytest.mark.parametrize("way", WAYS.values(), ids=WAYS)

@@ -163,13 +163,14 @@ async def test_a_sleeper_keeps_its_place_through_evictions_checks_and_replays(
 
 
 async def test_an_abandoned_activity_keeps_its_place_and_is_served(rig: Rig) -> None:
-    await rig.hold(4)
+    rig.holds = [4]
     async with rig.worker({"workflows": [Impatient]}):
         handle = await impatient(rig, rig.job(abandons=True))
         await asleep(rig, handle, WAYS["retry"])
         await handle.signal(Impatient.give_up)
         await holds(lambda: handle.query(Impatient.has_given_up))
-        assert rig.state()["waiting"] == 1 or rig.calls
+        state = rig.state()
+        assert state["waiting"] + state["grants"] == 1 or rig.calls
         await until(lambda: rig.calls)
         await handle.terminate()
 

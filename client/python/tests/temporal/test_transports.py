@@ -17,7 +17,7 @@ from weir_client._slot import current_slot
 from weir_client.temporal import _limits
 
 from .flows import Job
-from .rig import ANSWER, Rig, failure, timers, until
+from .rig import ANSWER, QUICK_HEARTBEATS, Rig, failure, timers, until
 
 
 class Agent:
@@ -86,7 +86,7 @@ class Agent:
 
     def worker(self, **plugin: Any) -> Worker:
         activities = [self.in_turn, self.at_once, self.threaded, self.blocks_the_loop, self.mixed]
-        return self.rig.worker({"activities": activities}, **plugin)
+        return self.rig.worker({"activities": activities, **QUICK_HEARTBEATS}, **plugin)
 
 
 @pytest.mark.parametrize("name", ["in_turn", "at_once", "threaded"])
@@ -109,8 +109,15 @@ async def test_the_first_call_frees_the_slot_and_none_is_repeated(rig: Rig, prov
 @pytest.mark.parametrize("is_named", [True, False], ids=["deferrable", "unnamed"])
 async def test_a_sleep_never_spends_an_attempt(rig: Rig, provider: Provider, way: Any, is_named: bool) -> None:
     agent = Agent(rig, provider, llm := Llm.with_turns(rig.weir, 2))
-    async with agent.worker(deferrable=[agent.in_turn] * is_named):
+
+    async def spend_the_turn_first(word: str) -> None:
+        # Only now, since a workflow can take longer than a turn to start.
+        del vars(agent)["ask"]
         llm.spend_turn()
+        await agent.ask(word)
+
+    vars(agent)["ask"] = spend_the_turn_first
+    async with agent.worker(deferrable=[agent.in_turn] * is_named):
         handle = await rig.run(Job(None, "in_turn", **way))
     assert (provider.prompts(), bool(rig.sleeps), bool(await timers(handle))) == (["hello"], is_named, is_named)
     await rig.replay(handle)

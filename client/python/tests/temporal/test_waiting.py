@@ -12,10 +12,9 @@ from temporalio.exceptions import CancelledError
 from weir_client import Throttled
 
 from .flows import Job, SecondThoughts
-from .rig import ANSWER, WAYS, Rig, both_ways, each_way, failure, timers, until
+from .rig import ANSWER, QUICK_HEARTBEATS, WAYS, Rig, both_ways, each_way, failure, timers, until
 
 Way = dict[str, Any]
-QUICK_HEARTBEATS = {"max_heartbeat_throttle_interval": timedelta(milliseconds=100)}
 
 
 @each_way
