@@ -278,18 +278,18 @@ func TestHowLongARequestWaits(t *testing.T) {
 
 func TestAtTwiceTheCapAnsweredCallsReachTheirCallers(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, `limit = [{ dimension = "requests", cap = 40, per = "10s" }]`, Options{})
+	r := newRig(t, `limit = [{ dimension = "requests", cap = 40, per = "30s" }]`, Options{})
 	var answered, received atomic.Int64
 	url := serve(t, func(http.ResponseWriter, *http.Request) {
 		answered.Add(1)
-		time.Sleep(600 * time.Millisecond)
+		time.Sleep(1800 * time.Millisecond)
 	})
 	client := r.gate(one)
-	client.Timeout = 3 * time.Second
+	client.Timeout = 9 * time.Second
 	var calls sync.WaitGroup
 	for number := range 48 {
 		calls.Add(1)
-		time.AfterFunc(time.Duration(number)*125*time.Millisecond, func() {
+		time.AfterFunc(time.Duration(number)*375*time.Millisecond, func() {
 			defer calls.Done()
 			if response, err := client.Get(url); err == nil && read(response) == "" {
 				received.Add(1)

@@ -321,10 +321,10 @@ async def test_all_tries_of_a_request_share_its_wait(way: Way, provider: Provide
 
 @one_way
 async def test_at_twice_the_cap_the_answers_reach_their_callers(way: Way, provider: Provider) -> None:
-    calls, turn = 120, 0.1
-    target = way.llm.weir.target({"requests": 10}, "1s", burst="100ms", reply_window="1s", priorities={"batch": 1})
-    client = way.client(target=target, cost={"requests": 1}, timeout=3)
-    provider.script = [Reply(before=lambda: time.sleep(0.9))] * calls
+    calls, turn = 120, 0.2
+    target = way.llm.weir.target({"requests": 10}, "2s", burst="200ms", reply_window="2s", priorities={"batch": 1})
+    client = way.client(target=target, cost={"requests": 1}, timeout=6)
+    provider.script = [Reply(before=lambda: time.sleep(1.8))] * calls
 
     async def is_received(number: int) -> bool:
         await asyncio.sleep(number * turn / 2)

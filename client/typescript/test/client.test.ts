@@ -106,7 +106,7 @@ test("lost, foreign and late answers are charged once", async (t) => {
   ];
   probe.fault = async (_, pass) => {
     const response = await pass();
-    return faults.shift()?.(response) ?? response;
+    return response.ok ? (faults.shift()?.(response) ?? response) : response;
   };
   await probe.weir.run({ target: name, cost: ONE }, () => undefined);
   const asks = probe.bodies("admit");
@@ -213,7 +213,9 @@ test("a running call is confirmed once, and extended until its release", async (
   probe.fault = async ({ path }, pass) => {
     const response = await pass();
     if (path !== "/v1/admit" || !response.ok) return response;
-    return Response.json({ ...((await response.json()) as object), confirm_after_ms: 1, extend_every_ms: 100 });
+    // A call that leaves after its window confirms without a time.
+    const terms = { send_within_ms: 5000, confirm_after_ms: 1, extend_every_ms: 100 };
+    return Response.json({ ...((await response.json()) as object), ...terms });
   };
   const confirmations = () => probe.bodies("extend").filter((it) => "sent_late_ms" in it);
   await probe.weir.run({ target: name, cost: ONE }, () =>

@@ -217,19 +217,19 @@ test("a timeout is inferred from aborts at the same age, and from nothing else",
 
 test("at twice the cap, the calls that the provider answers reach their callers", { concurrency: 2 }, async (t) => {
   const overload = async (Sdk: typeof OpenAI | typeof Anthropic, t: TestContext): Promise<void> => {
-    const [probe, name] = [new Probe(t), await target(['dimension = "requests", cap = 20, per = "10s"'])];
+    const [probe, name] = [new Probe(t), await target(['dimension = "requests", cap = 20, per = "20s"'])];
     const counts = { answered: 0, received: 0 };
     const provider: typeof fetch = async (_, init) => {
       // OpenAI's SDK does not tell the timeout of its client, so the first calls that meet it are lost.
       const isCounted = Sdk === Anthropic || probe.warnings.join().includes("time out after");
       counts.answered += Number(isCounted);
-      await sleep(500, undefined, { signal: init?.signal ?? undefined });
+      await sleep(1000, undefined, { signal: init?.signal ?? undefined });
       return Response.json({ isCounted });
     };
     const gated = probe.weir.fetch({ target: name, cost: ONE, fetch: provider });
-    const sdk = new Sdk({ apiKey: "none", baseURL: MOCK, fetch: gated, timeout: 3000 });
+    const sdk = new Sdk({ apiKey: "none", baseURL: MOCK, fetch: gated, timeout: 6000 });
     const call = async (_: unknown, number: number): Promise<void> => {
-      await sleep(250 * number);
+      await sleep(500 * number);
       const { isCounted } = await sdk.post<{ isCounted: boolean }>("/chat", { body: CHAT });
       counts.received += Number(isCounted);
     };

@@ -32,7 +32,7 @@ def test_a_call_whose_connection_is_slow_to_open_stays_under_the_cap(rig: Rig) -
     rig.weir.apply(f'[[target]]\nname = "{name}"\n{priority}\nlimit = [{{ {limit} }}]\n')
 
     def serve(listener: socket.socket) -> list[float]:
-        """Is both a slow proxy and the provider. Returns when two calls have arrived, over one connection."""
+        """Is both a slow proxy and the provider. Returns when the tunnel opened, and when two calls arrived."""
         arrivals = []
         with listener.accept()[0] as link, link.makefile("rb") as reader:
             link.settimeout(PATIENCE_S)
@@ -41,6 +41,8 @@ def test_a_call_whose_connection_is_slow_to_open_stays_under_the_cap(rig: Rig) -
                 head = b"".join(lines).lower()
                 if is_tunnel:
                     time.sleep(period_s / 2)
+                    # The first call cannot leave sooner, whereas this thread may see it late.
+                    arrivals.append(time.monotonic())
                     link.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
                     continue
                 arrivals.append(time.monotonic())
@@ -56,8 +58,8 @@ def test_a_call_whose_connection_is_slow_to_open_stays_under_the_cap(rig: Rig) -
         served = pool.submit(serve, listener)
         for _ in range(2):
             rig.served(ask().at("/paced/v1/chat/completions"))
-        first, second = served.result()
-    assert second - first >= period_s
+        opened, _, second = served.result()
+    assert second - opened >= period_s
 
 
 @pytest.mark.slow
@@ -80,17 +82,17 @@ def test_a_gateway_that_was_paused_sends_nothing_on_its_old_grant(rig: Rig) -> N
         f'[[target]]\nname = "{name}"\npriority = [{{ name = "interactive", weight = 1 }}]\nlimit = [{limit}]'
     )
     process = rig.use_own_gateway(({"prefix": "/paused/v1", "target": name}, {})).process
-    request, node = ask().at("/paused/v1/chat/completions"), rig.weir.processes[1]
+    request = ask().at("/paused/v1/chat/completions")
     rig.served(request)
     eventually(lambda: rig.weir.used(name) == {"requests": 0}, "the first call has left the window")
     # The node decides the ask only when the gateway is stopped.
-    node.send_signal(signal.SIGSTOP)
+    rig.weir.freeze(1)
     try:
         call = rig.open(request)
         rig.gateway.expect_metric("waiting_calls", 1)
         process.send_signal(signal.SIGSTOP)
     finally:
-        node.send_signal(signal.SIGCONT)
+        rig.weir.thaw(1)
     eventually(lambda: rig.weir.grants(name) == 1, "the call is granted")
     eventually(lambda: rig.weir.used(name) == {"requests": 0}, "its grant has left the window")
     process.send_signal(signal.SIGCONT)
@@ -103,11 +105,10 @@ def test_a_spent_budget_stays_spent_in_an_outage(rig: Rig) -> None:
     rig.use_own_gateway(cluster={"mode": "open"}, wait_max="8s")
     rig.weir.spend_budget(rig.tenant)
     refused(rig.send(ask()), 402)
-    node = rig.weir.processes[1]
-    node.send_signal(signal.SIGSTOP)
+    rig.weir.freeze(1)
     try:
         rig.served(ask().plus({"x-weir-tenant": unique("t")}))
         refused(rig.send(ask()), 402)
     finally:
-        node.send_signal(signal.SIGCONT)
+        rig.weir.thaw(1)
     assert len(rig.mock.received) == 1

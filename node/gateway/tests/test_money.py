@@ -1,6 +1,5 @@
 """A key costs only its own tenant, and its tenant pays."""
 
-import signal
 import struct
 from concurrent.futures import ThreadPoolExecutor
 
@@ -175,11 +174,10 @@ def test_credit_is_neither_spent_nor_denied_without_the_cluster(rig: Rig) -> Non
     use_target(rig, CREDIT)
     refused(rig.send(ask().at(OWN)), 402)
     rig.served(ask())
-    node = rig.weir.processes[1]
-    node.send_signal(signal.SIGSTOP)
+    rig.weir.freeze(1)
     try:
         refused(rig.send(ask().at(OWN)), 503)
         refused(rig.send(ask().at(OWN).plus({"x-weir-tenant": unique("t")})), 503)
         assert rig.served(ask()).headers["x-weir-ungated"] == "true"
     finally:
-        node.send_signal(signal.SIGCONT)
+        rig.weir.thaw(1)

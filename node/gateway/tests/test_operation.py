@@ -156,13 +156,12 @@ def test_a_known_key_outlasts_an_outage_and_the_mode_decides(rig: Rig, mode: str
     unseen = rig.weir.key(unique("key"), "--tenants", "t-*")
     rig.served(ask())
     rig.expect_exact_bill()
-    node = rig.weir.processes[1]
-    node.send_signal(signal.SIGSTOP)
+    rig.weir.freeze(1)
     try:
         refused(rig.send(ask().plus(bearer(unseen))), 503)
         answers = [rig.send(ask()), rig.send(ask("openai stream"))]
     finally:
-        node.send_signal(signal.SIGCONT)
+        rig.weir.thaw(1)
     assert [it.status for it in answers] == [200 if mode == "open" else 503] * 2
     assert gateway.metric("ungated_calls_total") == (2 if mode == "open" else 0)
     rig.expect_exact_bill()
@@ -174,8 +173,7 @@ def test_a_drain_waits_for_the_cluster_and_logs_what_it_gives_up(rig: Rig, signa
     gateway = rig.use_own_gateway(cluster={"mode": "open"}, drain_after="0s", wait_max="8s", log={"format": "json"})
     rig.served(ask())
     rig.expect_exact_bill()
-    node = rig.weir.processes[1]
-    node.send_signal(signal.SIGSTOP)
+    rig.weir.freeze(1)
     try:
         # One more than the log repeats of the same line.
         for _ in range(11):
@@ -189,7 +187,7 @@ def test_a_drain_waits_for_the_cluster_and_logs_what_it_gives_up(rig: Rig, signa
             gateway.process.send_signal(signal.SIGTERM)
             gateway.process.wait(PATIENCE_S)
     finally:
-        node.send_signal(signal.SIGCONT)
+        rig.weir.thaw(1)
     assert gateway.process.wait(PATIENCE_S) == 0
     given_up = [json.loads(it) for it in gateway.log().splitlines() if "was not reported" in it]
     if signals == 1:

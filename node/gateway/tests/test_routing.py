@@ -392,6 +392,7 @@ def test_a_callers_own_hang_ups_and_bad_requests_count_against_no_upstream(rig: 
     # The 400s are no successes, so six failures would have marked it down.
     assert upstream_of(rig, request) == "main"
     assert rig.weir.ledger("routed", tenant=rig.tenant)[1] > 0
+    eventually(lambda: rig.weir.grants("routed") == 0, "the call is released", PATIENCE_S, every=0.005)
 
 
 def test_a_session_stays_at_one_upstream_and_sessions_use_all(rig: Rig) -> None:
