@@ -41,6 +41,16 @@ impl LeaderContact {
             Some((Instant::now(), term));
     }
 
+    /// Like [`Self::transfer_begins`], but changes nothing and returns false if a transfer has begun in `term`.
+    pub(crate) fn claim_transfer(&self, term: u64) -> bool {
+        let mut last = self.transfer.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_first = last.is_none_or(|(_, begun_in)| begun_in != term);
+        if is_first {
+            *last = Some((Instant::now(), term));
+        }
+        is_first
+    }
+
     /// An operator has chosen this node to lead in `term`. That holds even if it gets there by an election.
     pub(crate) fn choose(&self, term: u64) {
         let at = Instant::now();

@@ -50,16 +50,16 @@ impl Consensus {
             return Err(TransferError::NotReady(to));
         }
         self.offer_lead(to, reason, self.election_min()).await?;
-        match self.may_order_transfer() {
-            true => self.order_transfer(to).await,
-            false => self.taken_over_by(to).await,
+        match self.claim_transfer() {
+            Some(term) => self.order_transfer(to, term).await,
+            None => self.taken_over_by(to).await,
         }
     }
 
-    /// True if this node leads, and has ordered no transfer in this term. A second order could split the vote.
-    fn may_order_transfer(&self) -> bool {
-        let ordered_in = self.contact().last_transfer().map(|(_, term)| term);
-        self.leads() && ordered_in != Some(self.metrics().current_term)
+    /// Returns the term if this node leads, and nobody has claimed that term's transfer. A second order could split the vote.
+    fn claim_transfer(&self) -> Option<u64> {
+        let term = self.metrics().current_term;
+        (self.leads() && self.contact().claim_transfer(term)).then_some(term)
     }
 
     /// Asks a peer whether it takes the lead. If it refused the transfer itself, the shard would have no leader.
@@ -88,14 +88,12 @@ impl Consensus {
     }
 
     /// Has a peer that has accepted the offer campaign, and waits until it leads.
-    async fn order_transfer(&self, to: NodeId) -> Result<(), TransferError> {
-        let term = self.metrics().current_term;
-        self.contact().transfer_begins(term);
+    async fn order_transfer(&self, to: NodeId, term: u64) -> Result<(), TransferError> {
         self.election().back(to);
+        // A task of its own, since the caller may give up, even before the order is out.
+        tokio::spawn(self.clone().step_down_at_deadline(term, to));
         let ordered = self.raft().trigger().transfer_leader(to.0).await;
         ordered.map_err(|_| TransferError::Stopped)?;
-        // A task of its own, since the caller may give up.
-        tokio::spawn(self.clone().step_down_at_deadline(term, to));
         self.taken_over_by(to).await
     }
 
@@ -185,11 +183,11 @@ impl Consensus {
         let Some(to) = self.first_to_accept(self.successors(suits)).await else {
             return;
         };
-        if self.may_order_transfer() {
-            if !voters(&self.metrics()).contains(&to) {
-                return;
-            }
-            let Err(error) = self.order_transfer(to).await else {
+        if self.leads() && !voters(&self.metrics()).contains(&to) {
+            return;
+        }
+        if let Some(term) = self.claim_transfer() {
+            let Err(error) = self.order_transfer(to, term).await else {
                 return;
             };
             tracing::info!(shard = self.id().shard(), %error, "leadership not transferred");

@@ -298,8 +298,8 @@ impl Group {
     /// Transfers leadership to another voter and waits until it leads. Does nothing if it already leads.
     ///
     /// # Errors
-    /// [`TransferError::Timeout`] means that the transfer was started but did not complete in time, or that a third
-    /// node won the election.
+    /// [`TransferError::Timeout`] means that this transfer, or one that was already under way, did not complete in time, or
+    /// that a third node won the election.
     pub async fn transfer(&self, to: NodeId) -> Result<(), TransferError> {
         self.consensus().transfer(to, TransferReason::Chosen).await
     }
