@@ -150,6 +150,7 @@ impl AttemptDriver {
             let message = self.note_late(&lateness);
             return Step::Failed(Failure::sent(cause, message));
         }
+        let has_ticket = self.caller_has_ticket();
         self.state.admitted();
         self.window_min = Duration::ZERO;
         let grant = LiveGrant {
@@ -161,7 +162,7 @@ impl AttemptDriver {
             resumption: Resumption {
                 call: self.call.clone(),
                 ticket: self.ticket,
-                has_ticket: self.has_ticket,
+                has_ticket,
                 deadline_at: self.deadline_at,
                 futile_renewals: std::mem::take(&mut self.futile_renewals),
             },

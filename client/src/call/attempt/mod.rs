@@ -220,15 +220,19 @@ impl AttemptDriver {
             }
         }
     }
+
+    /// True if the caller brought the attempt's ticket, or got it with a deferral.
+    fn caller_has_ticket(&self) -> bool {
+        self.has_ticket || (self.paced_by == PacedBy::Caller && !self.state.is_private())
+    }
 }
 
 impl Drop for AttemptDriver {
     fn drop(&mut self) {
         if self.state.cancels_on_drop() && self.ticket.ask > self.refused_up_to {
-            let keeps_ticket = self.paced_by == PacedBy::Driver || self.state.is_private();
-            self.cancel_later(match keeps_ticket && !self.has_ticket {
-                true => BackgroundJobKind::CancelPrivate,
-                false => BackgroundJobKind::Cancel,
+            self.cancel_later(match self.caller_has_ticket() {
+                true => BackgroundJobKind::Cancel,
+                false => BackgroundJobKind::CancelPrivate,
             });
         }
     }
