@@ -206,13 +206,13 @@ async def test_a_block_during_the_first_asks_is_no_outage(weir: Cluster) -> None
 
 
 def test_event_loops_and_threads_together_keep_the_cap(weir: Cluster, client: Client) -> None:
-    target = weir.target({"requests": 40}, "1s", send_spread="200ms")
+    target = weir.target({"requests": 40}, "1s")
     blocking = sync.Client(weir.seeds, mode="closed")
     starts: list[float] = []
 
     async def task() -> None:
         async with client.admit(target, priority="batch", cost=ONE) as grant:
-            # The cap holds for starts within the spread, which a stall here would miss.
+            # The cap holds for starts within the reply window, which a stall here would miss.
             while (at := time.monotonic()) and not grant.is_current():
                 await grant.renew()
             starts.append(at)

@@ -218,9 +218,11 @@ test("a running call is confirmed once, and extended until its release", async (
     return Response.json({ ...((await response.json()) as object), ...terms });
   };
   const confirmations = () => probe.bodies("extend").filter((it) => "sent_late_ms" in it);
-  await probe.weir.run({ target: name, cost: ONE }, () =>
-    until(() => confirmations().length > 0 && probe.bodies("extend").length > 3, "the heartbeats"),
-  );
+  const confirmedAt = () => probe.bodies("extend").findIndex((it) => "sent_late_ms" in it);
+  await probe.weir.run({ target: name, cost: ONE }, async () => {
+    await until(() => confirmations().length > 0, "the confirmation");
+    await until(() => probe.bodies("extend").length > confirmedAt() + 3, "further heartbeats");
+  });
   const [release] = await probe.releases();
   const extensions = probe.bodies("extend").length;
   await sleep(300);

@@ -1,5 +1,7 @@
 """Promises of docs/concepts/guarantees.md and of the README that concern the gateway."""
 
+import os
+import select
 import signal
 import socket
 import time
@@ -32,7 +34,7 @@ def test_a_call_whose_connection_is_slow_to_open_stays_under_the_cap(rig: Rig) -
     rig.weir.apply(f'[[target]]\nname = "{name}"\n{priority}\nlimit = [{{ {limit} }}]\n')
 
     def serve(listener: socket.socket) -> list[float]:
-        """Is both a slow proxy and the provider. Returns when the tunnel opened, and when two calls arrived."""
+        """Is both a slow proxy and the provider. Returns a time before the first call, and when each call was seen."""
         arrivals = []
         with listener.accept()[0] as link, link.makefile("rb") as reader:
             link.settimeout(PATIENCE_S)
@@ -41,9 +43,12 @@ def test_a_call_whose_connection_is_slow_to_open_stays_under_the_cap(rig: Rig) -
                 head = b"".join(lines).lower()
                 if is_tunnel:
                     time.sleep(period_s / 2)
-                    # The first call cannot leave sooner, whereas this thread may see it late.
-                    arrivals.append(time.monotonic())
+                    # This thread may see the first call late, so it notes the last moment without that call.
+                    empty_at = time.monotonic()
                     link.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
+                    while (at := time.monotonic()) and not select.select([link], [], [], 0.005)[0]:
+                        empty_at = at
+                    arrivals.append(empty_at)
                     continue
                 arrivals.append(time.monotonic())
                 reader.read(int(head.split(b"content-length: ")[1].split()[0]))
@@ -58,8 +63,8 @@ def test_a_call_whose_connection_is_slow_to_open_stays_under_the_cap(rig: Rig) -
         served = pool.submit(serve, listener)
         for _ in range(2):
             rig.served(ask().at("/paced/v1/chat/completions"))
-        opened, _, second = served.result()
-    assert second - opened >= period_s
+        before_first, _, second = served.result()
+    assert second - before_first >= period_s
 
 
 @pytest.mark.slow
@@ -91,6 +96,7 @@ def test_a_gateway_that_was_paused_sends_nothing_on_its_old_grant(rig: Rig) -> N
         call = rig.open(request)
         rig.gateway.expect_metric("waiting_calls", 1)
         process.send_signal(signal.SIGSTOP)
+        os.waitpid(process.pid, os.WUNTRACED)
     finally:
         rig.weir.thaw(1)
     eventually(lambda: rig.weir.grants(name) == 1, "the call is granted")
