@@ -82,6 +82,7 @@ async function trial(servers: Servers, leader: number, plan: Plan, meanwhile: ()
     system: "weir",
     seeds: servers.ids.map((it) => servers.address(it)),
     targets: [BUSY],
+    is_in_step: false,
     path: "session",
   };
   const load = {
