@@ -20,13 +20,16 @@ import pytest
 
 from caller import STREAMS, ask
 from load import Site, open_files_max, post, repeat_until, session, site, words_of
-from rig import Gateway, target
+from rig import PATIENCE_S, Gateway, target
+from servers import eventually
 
 pytestmark = pytest.mark.slow
 
 MINUTES = float(os.environ.get("GATEWAY_MINUTES", "30"))
 CAP, PERIOD_S = 100, 2
 OPEN_STREAMS = 10_000
+# A gateway reads a stream with a price for this long after its caller has left.
+READ_ON_S = 30
 
 
 class Fleet:
@@ -118,8 +121,7 @@ def test_ten_thousand_open_streams_fit_into_one_gibibyte(tmp_path: Path) -> None
         memory = asyncio.run(run(place, gateways))
         print(f"{OPEN_STREAMS} streams in {count} gateways: {memory >> 20} MiB")
         assert memory <= 1 << 30
-        for gateway in gateways:
-            gateway.expect_metric("running_calls", 0)
+        eventually(lambda: not any(it.metric("running_calls") for it in gateways), "calls end", READ_ON_S + PATIENCE_S)
 
 
 @pytest.mark.timeout(MINUTES * 60 + 300)
