@@ -18,9 +18,9 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from caller import STREAMS, ask
+from caller import PATIENCE_S, STREAMS, ask
 from load import Site, open_files_max, post, repeat_until, session, site, words_of
-from rig import PATIENCE_S, Gateway, target
+from rig import Gateway, target
 from servers import eventually
 
 pytestmark = pytest.mark.slow
