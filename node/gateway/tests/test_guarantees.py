@@ -44,9 +44,10 @@ def test_a_call_whose_connection_is_slow_to_open_stays_under_the_cap(rig: Rig) -
                 if is_tunnel:
                     time.sleep(period_s / 2)
                     # This thread may see the first call late, so it notes the last moment without that call.
-                    empty_at = time.monotonic()
+                    empty_at = opened_at = time.monotonic()
                     link.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
                     while (at := time.monotonic()) and not select.select([link], [], [], 0.005)[0]:
+                        assert at - opened_at < PATIENCE_S, "no call has come through the tunnel"
                         empty_at = at
                     arrivals.append(empty_at)
                     continue
