@@ -483,6 +483,12 @@ impl Rules {
         self.includes(Rules::V6)
     }
 
+    /// A routed call whose grant has come too late goes to another upstream if only that can meet its deadline. Before, it was
+    /// rejected at the upstream of its grant.
+    pub(crate) const fn moves_late_grants(self) -> bool {
+        self.includes(Rules::V6)
+    }
+
     /// A caller that an account blocks is told to return before its deadline. Before, it could back off beyond that.
     pub(crate) const fn backs_off_within_deadlines(self) -> bool {
         self.includes(Rules::V6)

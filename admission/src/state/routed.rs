@@ -34,7 +34,15 @@ impl RoutedAsk<'_> {
         if admit.dry_run {
             return Ok(router.ask_dry_routed(now, &ask, &choice));
         }
-        Ok(target.ask_routed(now, id, (&ask, &choice), journal))
+        let instead = |target: &Target| {
+            let router = target.router();
+            let request = router.request(now, (&ask, &stem), self.routing).ok()?;
+            let mut other = router.choose_if_too_late(now, request, &choice)?;
+            let scoped = &mut other.chosen.scoped;
+            scoped.least = least_of(target, admit, scoped.bill.as_ref());
+            Some(other)
+        };
+        Ok(target.ask_routed(now, id, (&ask, &choice), instead, journal))
     }
 
     /// Explains the ask as if it had these labels.

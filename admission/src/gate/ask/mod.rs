@@ -83,7 +83,20 @@ impl Target {
         ask: &Ask<'_>,
         journal: Journal<'_>,
     ) -> AdmitOutcome {
-        let answer = match self.recognise(now, ask, journal) {
+        let recognised = self.recognise(now, ask, journal);
+        self.answer(now, id, ask, recognised)
+    }
+
+    /// Answers an ask of which it is known how it relates to its call's earlier ones.
+    #[inline]
+    pub(super) fn answer(
+        &mut self,
+        now: Time,
+        id: GrantId,
+        ask: &Ask<'_>,
+        recognised: Recognised,
+    ) -> AdmitOutcome {
+        let answer = match recognised {
             Recognised::Answered(answer) => Ok(answer),
             Recognised::Open if ask.calls == 0 => self.decide(now, id, ask),
             Recognised::Open => self.decide(now, id, &self.planner().sized(now, ask)),

@@ -34,6 +34,8 @@ const CALLERS: u64 = 6;
 const TURNS: u64 = 6;
 /// Each faulty upstream may take its `first_output_timeout` of 2 s, a conversation's own 10 s more, and an election 3 s.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(25);
+/// Seeds that have found a fault.
+const HARD_SEEDS: [u64; 1] = [51_327];
 
 #[derive(Clone, Debug)]
 struct Case {
@@ -276,6 +278,7 @@ fn a_call_that_any_upstream_would_serve_gets_the_answer_of_one() {
     };
     let breaches = Vec::from_iter(
         crate::seeds("GATEWAY_SEEDS", 0..24)
+            .chain(HARD_SEEDS)
             .map(Case::draw)
             .filter_map(breach),
     );

@@ -10,7 +10,7 @@
 
 use super::Router;
 use super::candidate::{Candidate, Prospect};
-use super::request::Request;
+use super::request::{Anchor, Request};
 use crate::accounts::Routed;
 use crate::limits::MOVE_GAIN_MIN;
 use crate::types::time::Time;
@@ -52,6 +52,27 @@ impl Router<'_> {
             is_movable: request.matching.len() > 1 && self.waits_for_upstream(&chosen),
         }));
         Ok(Choice { chosen, others })
+    }
+
+    /// A new choice that meets a call's deadline. `None` if the upstream of the `old` one does too, or if no other does.
+    pub(crate) fn choose_if_too_late<'a>(
+        &self,
+        now: Time,
+        mut request: Request<'a>,
+        old: &'a Choice,
+    ) -> Option<Choice> {
+        let (name, deadline) = (old.chosen.upstream()?, request.ask.deadline?);
+        request.anchor = Some(Anchor {
+            name,
+            is_fixed: true,
+        });
+        let anchored = self.choose(now, &request).ok()?.chosen;
+        if anchored.upstream() == Some(name) && anchored.wait <= deadline {
+            return None;
+        }
+        request.anchor = None;
+        let other = self.choose(now, &request).ok();
+        other.filter(|it| it.chosen.fits && !it.chosen.is_full && it.chosen.wait <= deadline)
     }
 
     /// Adds to `seen` the candidates that could win among some prospects, and returns the position there of the winner. `None`

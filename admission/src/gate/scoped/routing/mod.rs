@@ -17,7 +17,7 @@
 //!
 //! - A choice changes nothing. A call is charged only at the upstream of its grant, by the steps that charge any call.
 //! - A move keeps a call's serial number, and its places in the accounts that do not depend on the upstream.
-//! - A call that fits its upstream does not move, unless that is down or no longer a candidate.
+//! - A call that fits its upstream does not move, unless that is down, no longer a candidate, or too late for its deadline.
 
 mod candidate;
 mod choice;
@@ -28,6 +28,7 @@ mod request;
 mod shortlist;
 
 use crate::accounts::Accounts;
+use crate::gate::ask::duplicate::Recognised;
 use crate::gate::{Ask, Journal, Planner, Target};
 use crate::types::time::Time;
 use crate::{AdmitOutcome, GrantId, LabelName, Policy, Rejected};
@@ -50,15 +51,27 @@ impl Target {
     }
 
     /// Answers a routed ask with the upstream of its `choice`. A grant gets the id `id`.
+    ///
+    /// If the ask undoes a late grant, `instead` may name a better choice. Until then, the call's own charge hides its true wait.
     pub(crate) fn ask_routed(
         &mut self,
         now: Time,
         id: GrantId,
         (ask, choice): (&Ask<'_>, &Choice),
+        instead: impl FnOnce(&Target) -> Option<Choice>,
         journal: Journal<'_>,
     ) -> AdmitOutcome {
         let is_new = !self.calls.is_duplicate(ask.id);
-        let answer = self.ask(now, id, &self.router().at_choice(ask, choice), journal);
+        let mut there = self.router().at_choice(ask, choice);
+        let recognised = self.recognise(now, &there, journal);
+        let is_late = matches!(recognised, Recognised::Late { .. });
+        let other = (is_late && self.rules.moves_late_grants()).then(|| instead(self));
+        let other = other.flatten();
+        if let Some(other) = &other {
+            there = self.router().at_choice(ask, other);
+        }
+        let choice = other.as_ref().unwrap_or(choice);
+        let answer = self.answer(now, id, &there, recognised);
         let is_void = matches!(
             answer,
             AdmitOutcome::Rejected(Rejected::Stale | Rejected::IdConflict)
