@@ -483,9 +483,9 @@ impl Rules {
         self.includes(Rules::V6)
     }
 
-    /// A routed call whose grant has come too late goes to another upstream if only that can meet its deadline. Before, it was
-    /// rejected at the upstream of its grant.
-    pub(crate) const fn moves_late_grants(self) -> bool {
+    /// A routed call goes to another upstream if only that can be expected to serve it within its deadline. Before, it waited to
+    /// be the probe of a long hold, and after a late grant it was rejected at that grant's upstream.
+    pub(crate) const fn keeps_deadlines_elsewhere(self) -> bool {
         self.includes(Rules::V6)
     }
 

@@ -4,7 +4,7 @@
 //! 2. Of each group with equal penalties, the one with the best [rank](Candidate::rank) wins.
 //! 3. Of these winners, the one with the least sum of wait and penalty is chosen. A group whose penalty alone is more than the
 //!    best sum so far cannot win, and its routes are never built.
-//! 4. If the call would miss its deadline there, it goes to the shortest wait of all.
+//! 4. If the call would not be [in time](Router::is_in_time) there, it goes to the shortest wait that is, or else to the shortest of all.
 //!
 //! A call that already waits at an upstream leaves only for one that is [worth the move](Router::is_worth_moving).
 
@@ -67,7 +67,7 @@ impl Router<'_> {
             is_fixed: true,
         });
         let anchored = self.choose(now, &request).ok()?.chosen;
-        if anchored.upstream() == Some(name) && anchored.wait <= deadline {
+        if anchored.upstream() == Some(name) && self.is_in_time(now, &request, &anchored) {
             return None;
         }
         request.anchor = None;
@@ -87,7 +87,7 @@ impl Router<'_> {
         let is_anchor = |it: &&Prospect<'_>| {
             (request.anchor).is_some_and(|anchor| *anchor.name == it.matching.upstream.name)
         };
-        let is_in_time = |it: &Candidate| request.ask.deadline.is_none_or(|most| it.wait <= most);
+        let is_in_time = |it: &Candidate| self.is_in_time(now, request, it);
         let is_new = request.anchor.is_none() && request.ticket.is_none();
         let first = seen.len();
         let anchor = prospects.iter().find(is_anchor);
@@ -139,8 +139,18 @@ impl Router<'_> {
             .enumerate()
             .skip(first)
             .filter(|(_, it)| it.fits);
-        let shortest = fitting.min_by_key(|(_, it)| (it.is_full, it.wait));
+        let shortest = fitting.min_by_key(|(_, it)| (it.is_full, !is_in_time(it), it.wait));
         shortest.map(|(at, _)| at)
+    }
+
+    /// True if a call can expect to be served within its deadline. It cannot if it would wait to be the probe of a hold that lasts
+    /// longer, since a probe will probably fail.
+    fn is_in_time(&self, now: Time, request: &Request<'_>, candidate: &Candidate) -> bool {
+        let mut wait = candidate.wait;
+        if wait > 0 && self.planner.rules.keeps_deadlines_elsewhere() {
+            wait = wait.max((self.accounts).provider_held_for(now, &candidate.scoped.route));
+        }
+        request.ask.deadline.is_none_or(|most| wait <= most)
     }
 
     fn waits_for_upstream(&self, candidate: &Candidate) -> bool {

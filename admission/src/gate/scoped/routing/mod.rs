@@ -65,7 +65,7 @@ impl Target {
         let mut there = self.router().at_choice(ask, choice);
         let recognised = self.recognise(now, &there, journal);
         let is_late = matches!(recognised, Recognised::Late { .. });
-        let other = (is_late && self.rules.moves_late_grants()).then(|| instead(self));
+        let other = (is_late && self.rules.keeps_deadlines_elsewhere()).then(|| instead(self));
         let other = other.flatten();
         if let Some(other) = &other {
             there = self.router().at_choice(ask, other);
