@@ -6,7 +6,7 @@ use super::meter::ns;
 use super::{CallName, Charge, Grant, Has, ModelCall, Record, Target, Ticket, Units, of};
 use weir_admission::{
     Amounts, AskName, CallOutcome, CancelOutcome, Extend, ExtendOutcome, GrantId, Outcome,
-    Principal, Refusal, Release, ReleaseOutcome, Report, ReportOutcome, WorkerOutcome,
+    Principal, Refusal, Release, ReleaseOutcome, Report, ReportOutcome, Rules, WorkerOutcome,
 };
 
 /// Earlier attempts that are remembered.
@@ -150,7 +150,7 @@ impl Target {
             }
             CallOutcome::NotSent => counts = false,
         }
-        let is_free = self.bills && matches!(outcome, CallOutcome::Throttled { .. });
+        let is_free = self.rules >= Rules::V5 && matches!(outcome, CallOutcome::Throttled { .. });
         self.settle(&grant, (counts.then_some(units), is_free), late, true);
         if outcome == CallOutcome::Ok {
             self.learn(&grant, known);
@@ -332,7 +332,7 @@ impl Target {
             )));
         }
         let answer = self.first_report(report, class)?;
-        if self.bills {
+        if self.rules >= Rules::V5 {
             self.reported
                 .push((self.now + TWO_DAYS, name, report.attempt));
         }

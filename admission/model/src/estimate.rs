@@ -6,7 +6,7 @@
 
 use super::{Charge, Grant, QueueName, Record, SECOND, Target, Units, of};
 use std::collections::BTreeMap;
-use weir_admission::{Amounts, DimensionName, Estimate, Refusal};
+use weir_admission::{Amounts, DimensionName, Estimate, Refusal, Rules};
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct Learned {
@@ -211,11 +211,11 @@ impl Target {
             let (mean, _) = learned.over(span, of_all.over(span, first));
             units.insert(dimension.clone(), fitting(mean));
             let prior = of_all.running(span, first, of_target, sigmas_milli);
-            let (mean, variance) = learned.running(span, prior, of_queue, sigmas_milli);
-            guessed.insert(
-                dimension.clone(),
-                (fitting(mean), variance.min(9 * u128::from(span).pow(2))),
-            );
+            let (mean, mut variance) = learned.running(span, prior, of_queue, sigmas_milli);
+            if self.rules >= Rules::V6 {
+                variance = variance.min(9 * u128::from(span).pow(2));
+            }
+            guessed.insert(dimension.clone(), (fitting(mean), variance));
         }
         Charge {
             units: without_zeros(units),

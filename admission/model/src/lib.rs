@@ -93,10 +93,7 @@ struct Target {
     overslept: u64,
     /// Callers that stayed away, less those that returned when due, from 0 to 20.
     suspicion: u64,
-    /// True under the third rules, which have no such suspicion.
-    trusts_sleepers: bool,
-    /// True from the fifth rules on.
-    bills: bool,
+    rules: Rules,
     /// The attempts that were reported, and when to forget each.
     reported: Vec<(u64, CallName, u64)>,
     /// From the calls of all tenants.
@@ -261,11 +258,11 @@ fn of(units: &Units, dimension: &DimensionName) -> u64 {
 }
 
 impl Model {
-    /// A shard under the third rules, until an operation upgrades it. It answers only for plain limits without branches,
-    /// under policies that reserve the upper bound of a cost, and whose buckets have bursts longer than their margins.
-    pub fn under_third_rules() -> Model {
+    /// A shard under these `rules`, from the third on, until an operation upgrades it. Before the fifth, it answers only for plain
+    /// limits without branches, under policies that reserve the upper bound of a cost, and whose buckets have bursts longer than their margins.
+    pub fn with_rules(rules: Rules) -> Model {
         Model {
-            rules: Rules::V3,
+            rules,
             ..Model::default()
         }
     }
@@ -388,10 +385,10 @@ impl Model {
     fn upgrade(&mut self, rules: Rules) {
         self.rules = self.rules.max(rules);
         for target in self.targets.values_mut() {
-            if rules >= Rules::V4 && target.trusts_sleepers {
-                (target.trusts_sleepers, target.suspicion, target.overslept) = (false, 8, 0);
+            if rules >= Rules::V4 && target.rules < Rules::V4 {
+                (target.suspicion, target.overslept) = (8, 0);
             }
-            target.bills = self.rules >= Rules::V5;
+            target.rules = self.rules;
         }
     }
 
@@ -442,8 +439,7 @@ impl Model {
         let target = self.targets.entry(name.clone()).or_insert_with(|| Target {
             now,
             lateness: order::LATENESS_START,
-            trusts_sleepers: self.rules < Rules::V4,
-            bills: self.rules >= Rules::V5,
+            rules: self.rules,
             ..Target::default()
         });
         let changed = target.policy.as_ref() != Some(policy);

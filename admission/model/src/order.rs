@@ -6,7 +6,7 @@
 
 use super::meter::{Backlog, Need};
 use super::{Charge, Class, Target, Ticket, Units, of};
-use weir_admission::{Headroom, LimitName, PriorityName, TenantName};
+use weir_admission::{Headroom, LimitName, PriorityName, Rules, TenantName};
 
 pub(super) const LATENESS_START: u64 = 35_000;
 const LATENESS_MAX: u64 = 200_000;
@@ -107,7 +107,7 @@ impl Target {
         waiting: Option<u32>,
     ) -> i128 {
         let credit = match waiting {
-            Some(weight) if self.bills => {
+            Some(weight) if self.rules >= Rules::V5 => {
                 let whole_ns = self.tenant_step(weight, CLAIM / 1_024) / 1_024;
                 CLAIM.max(whole_ns * 1_024)
             }
@@ -273,7 +273,7 @@ impl Target {
     ) {
         let waiting = self.any_active().then(|| Backlog {
             horizon: self.policy().horizon,
-            bounds_round_trips: self.bills,
+            bounds_round_trips: self.rules >= Rules::V5,
         });
         for (dimension, units) in &charge.of_one() {
             let largest = self.largest.entry(dimension.clone()).or_default();
@@ -361,7 +361,7 @@ impl Target {
                 - self.now,
             ahead: all.tickets,
             returning: 1_024 - self.missing,
-            suspected: self.suspicion > 4 && !self.trusts_sleepers,
+            suspected: self.suspicion > 4 && self.rules >= Rules::V4,
         }
     }
 }

@@ -4,7 +4,7 @@ use super::meter::Meter;
 use super::{CallName, Class, Has, ModelCall, Record, Target, Ticket, Units, of};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use weir_admission::{DimensionName, InitialUse, Limit, Policy, ProviderCounts};
+use weir_admission::{DimensionName, InitialUse, Limit, Policy, ProviderCounts, Rules};
 
 /// Limits of earlier policies that keep counting.
 const FORMER_MAX: usize = 32;
@@ -260,9 +260,8 @@ impl Target {
             ticket.share = self.share(&ticket.units);
             let fits = |meter: &Meter| of(&ticket.units, meter.dimension()) <= meter.largest();
             if !self.meters.iter().all(fits) {
-                ticket
-                    .lapsed
-                    .get_or_insert(ticket.due + self.lapse() + self.expire());
+                let kept = u64::from(self.rules >= Rules::V6) * self.expire();
+                (ticket.lapsed).get_or_insert(ticket.due + self.lapse() + kept);
             }
             self.set_state(&name, Has::Ticket(ticket));
         }

@@ -8,7 +8,7 @@ use super::{Charge, Grant, ModelCall, Record, SECOND, Target, Units, of, rule};
 use std::collections::BTreeMap;
 use weir_admission::{
     Admit, AdmitOutcome, Amounts, CallOutcome, DimensionName, GrantId, PrepaidUse, Refusal,
-    Rejected, Release, ReleaseOutcome,
+    Rejected, Release, ReleaseOutcome, Rules,
 };
 
 /// What the last step of a grant has said.
@@ -309,7 +309,7 @@ impl Target {
         };
         Line {
             used,
-            billed: totals.used(dimension, counts && !self.bills),
+            billed: totals.used(dimension, counts && self.rules < Rules::V5),
             running: totals.running(dimension),
             reserved: totals.reserved(dimension, counts),
             above,

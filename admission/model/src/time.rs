@@ -1,7 +1,7 @@
 //! Expiry of callers, grants and memory.
 
 use super::{CallName, Grant, Has, ModelCall, QueueName, Record, Target, Ticket};
-use weir_admission::GrantId;
+use weir_admission::{GrantId, Rules};
 
 /// How long ended calls and grants are remembered: longer than clients retry.
 const MEMORY: u64 = 15 * super::SECOND;
@@ -52,7 +52,7 @@ impl Target {
             .first()
             .is_some_and(|(at, _)| *at <= self.now);
         let has_live = self.grants.values().any(|it| matches!(it, Record::Live(_)));
-        if self.bills && self.policy.is_none() && is_due && has_live {
+        if self.rules >= Rules::V5 && self.policy.is_none() && is_due && has_live {
             self.sweep();
         }
     }
@@ -83,6 +83,7 @@ impl Target {
     /// The ticket of a late caller first lapses and is dropped later.
     fn sweep_tickets(&mut self) {
         let (now, lapse, expire) = (self.now, self.lapse(), self.expire());
+        let is_dated = self.rules >= Rules::V6;
         for name in self.waiting() {
             let ticket = self.ticket_mut(&name).unwrap();
             ticket.sleeps_until.take_if(|until| *until <= now);
@@ -92,7 +93,8 @@ impl Target {
                 && ticket.sleeps_until.is_none()
                 && ticket.due + lapse <= now
             {
-                let dropped = ticket.due + 2 * lapse + expire;
+                let since = if is_dated { ticket.due + lapse } else { now };
+                let dropped = since + lapse + expire;
                 ticket.lapsed = Some(dropped);
                 self.suspicion = 20.min(self.suspicion + 1);
                 self.missing = 1_024 - (1_024 - self.missing) * 15 / 16;

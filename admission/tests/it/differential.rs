@@ -3,7 +3,9 @@
 use crate::history::{Driver, Entry, History, Scope, cases, describe, history, prepaid_history};
 use proptest::prelude::*;
 use proptest::test_runner::TestCaseError;
-use weir_admission::{Operation, Principal, Stamp, State, TargetName, WorkerOperation};
+use weir_admission::{
+    Operation, Principal, Rules, Stamp, State, SystemOperation, TargetName, WorkerOperation,
+};
 use weir_model::Model;
 
 /// Log entries between two round trips through the encoding.
@@ -68,13 +70,23 @@ impl Compared {
 }
 
 fn compare(history: &History) -> Result<(), TestCaseError> {
-    let (mut driver, first) = Driver::start(history);
+    compare_from(Rules::NEWEST, history, usize::MAX)
+}
+
+/// Begins under these `rules`, and goes on under the newest from the step `upgrade_at`.
+fn compare_from(rules: Rules, history: &History, upgrade_at: usize) -> Result<(), TestCaseError> {
+    let (mut driver, first) = Driver::start_under(rules, history);
     let mut compared = Compared {
-        model: Model::default(),
+        model: Model::with_rules(rules),
         log: String::new(),
     };
     compared.entry(&mut driver, &first)?;
-    for step in &history.steps {
+    for (position, step) in history.steps.iter().enumerate() {
+        if position == upgrade_at {
+            let upgrade = SystemOperation::Upgrade(Rules::NEWEST);
+            let entry = driver.apply(vec![Operation::System(upgrade)]);
+            compared.entry(&mut driver, &entry)?;
+        }
         if let Some(entry) = driver.step(step) {
             compared.entry(&mut driver, &entry)?;
         }
@@ -102,6 +114,12 @@ proptest! {
     #[test]
     fn answers_match_the_model(history in history(Scope::Everything, 120)) {
         compare(&history)?;
+    }
+
+    /// The simulation has the model judge upgrades.
+    #[test]
+    fn they_match_through_an_upgrade(history in history(Scope::Everything, 120), upgrade_at in 0..120_usize) {
+        compare_from(Rules::V5, &history, upgrade_at)?;
     }
 
     #[test]

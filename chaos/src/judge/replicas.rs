@@ -79,7 +79,7 @@ fn replay(run: &Run<'_>, log: &Log) -> Option<String> {
     let to_level_4 = Operation::System(SystemOperation::Upgrade(Rules::V4));
     let has_level_4 = (log.batches()).any(|(_, entry)| entry.operations.contains(&to_level_4));
     let mut model = if run.setting.begins_at_level_3 || has_level_4 {
-        Model::under_third_rules()
+        Model::with_rules(Rules::V3)
     } else {
         Model::default()
     };

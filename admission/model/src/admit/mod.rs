@@ -13,7 +13,7 @@ use super::{
 use crate::ends::may_act;
 use weir_admission::{
     Admit, AdmitOutcome, Admitted, Amounts, EnforcedBy, Estimate, GrantId, Outcome, Policy,
-    Refusal, Rejected, WorkerOutcome,
+    Refusal, Rejected, Rules, WorkerOutcome,
 };
 
 /// An ask with its names resolved.
@@ -238,7 +238,7 @@ impl Target {
                 self.punctual = 0;
             }
             self.rewind_finish(&ask.queue, &ticket);
-            if self.bills {
+            if self.rules >= Rules::V5 {
                 self.classes[ask.class].tag = class_tag;
             }
             self.deactivate(&ask.call);

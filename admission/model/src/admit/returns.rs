@@ -5,7 +5,7 @@ use crate::ends::may_act;
 use crate::meter::Meter;
 use crate::order::Outlook;
 use crate::{CallName, Charge, Has, SECOND, Target, of};
-use weir_admission::{AskName, Deferred, EnforcedBy, Extent};
+use weir_admission::{AskName, Deferred, EnforcedBy, Extent, Rules};
 
 impl Target {
     /// Makes the caller of an ask return by timer, not by wake.
@@ -106,7 +106,7 @@ impl Target {
     /// A sleeper that has to return before its start is not expected while it is due.
     pub(super) fn unexpected_for(&self, outlook: &Outlook, charge: &Charge) -> u64 {
         let is_early = self.expected(outlook, charge) > self.longest_absence(outlook, charge);
-        u64::from(is_early && !self.trusts_sleepers) * self.lapse()
+        u64::from(is_early && self.rules >= Rules::V4) * self.lapse()
     }
 
     /// A sleeper allows for the average lateness.

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::{
     AdminOperation, Admit, AdmitOutcome, Amounts, AskName, BranchId, CallOutcome, DeletePolicy,
     Extend, GrantId, Labels, Operation, Outcome, Policy, Principal, PriorityName, PutPolicy,
-    Release, Report, Stamp, State, SystemOperation, TargetName, UnwakeInherited, WorkerOperation,
-    WorkerOutcome,
+    Release, Report, Rules, Stamp, State, SystemOperation, TargetName, UnwakeInherited,
+    WorkerOperation, WorkerOutcome,
 };
 
 const SECOND: u64 = 1_000_000;
@@ -61,9 +61,13 @@ fn principal(stranger: bool) -> Principal {
 impl<'a> Driver<'a> {
     /// The first entry puts a policy on each target.
     pub(crate) fn start(history: &'a History) -> (Driver<'a>, Entry) {
+        Driver::start_under(Rules::NEWEST, history)
+    }
+
+    pub(crate) fn start_under(rules: Rules, history: &'a History) -> (Driver<'a>, Entry) {
         let mut driver = Driver {
             history,
-            state: State::default(),
+            state: State::with_rules(rules),
             index: 0,
             now: 0,
             moments: BTreeSet::new(),
@@ -102,7 +106,7 @@ impl<'a> Driver<'a> {
         None
     }
 
-    fn apply(&mut self, batch: Vec<Operation>) -> Entry {
+    pub(crate) fn apply(&mut self, batch: Vec<Operation>) -> Entry {
         self.index += 1;
         let stamp = Stamp::from_micros(self.now);
         let outcomes = self.state.apply(self.index, stamp, &batch);
