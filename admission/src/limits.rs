@@ -494,6 +494,8 @@ pub const AFFINITY_WAIT_DEFAULT: Micros = 1_000;
 /// Failures without a success between them after which an upstream is down. One that fails every tenth call has so many in a
 /// row once in 100,000 calls.
 pub const FAILURES_UNTIL_DOWN: u32 = 5;
+/// The failures for which an unexplained 429 counts. Each also halves the cap, and after three of them calls would wait long for the next try.
+pub(crate) const FAILURES_PER_THROTTLE: u32 = 2;
 /// The most that the failures of one tenant or key count for others, so that it takes two more to mark an upstream down for all.
 pub const FAILURES_OF_OTHERS_MAX: u32 = FAILURES_UNTIL_DOWN - 2;
 /// An unanswered call is overdue after this many times the mean time of its upstream's calls. Few healthy calls take that long.

@@ -10,7 +10,7 @@
 //!
 //! To change a rule, add a variant and its number, make it [`Rules::NEWEST`], and give the change a predicate below.
 //! State that the change needs is stored behind the new version's mark in `canonical!`, and gets its first value in
-//! `Target::upgrade`. The model follows only the newest version; frozen logs and states keep the older ones fixed.
+//! `Target::upgrade`. The model keeps both ways too, since it judges upgrades. Frozen logs and states keep the older versions fixed.
 
 use std::fmt;
 
@@ -486,6 +486,11 @@ impl Rules {
     /// A routed call goes to another upstream if only that can be expected to serve it within its deadline. Before, it waited to
     /// be the probe of a long hold, and after a late grant it was rejected at that grant's upstream.
     pub(crate) const fn keeps_deadlines_elsewhere(self) -> bool {
+        self.includes(Rules::V6)
+    }
+
+    /// An upstream that keeps answering 429 without a reason is down. Before, calls waited for its ever lower cap beside an idle fallback.
+    pub(crate) const fn avoids_refusing_upstreams(self) -> bool {
         self.includes(Rules::V6)
     }
 

@@ -30,7 +30,7 @@ pub(super) struct Report {
     /// For a 429 that the response's rate-limit headers do not explain, the id of the provider account's limit that it
     /// is blamed on. Otherwise `None`, also for a trial call during a hold.
     pub(super) blamed: Option<u64>,
-    /// See [`Response::is_fault`](crate::Response::is_fault). Always false unless the account is an upstream's.
+    /// True after a [fault](crate::Response::is_fault), or a 429 that nothing explains. Always false unless the account is an upstream's.
     pub(super) is_fault: bool,
 }
 

@@ -277,7 +277,7 @@ impl ProviderAccountState {
         }
         self.reporters.add(now, report.clone());
         if setup.is_upstream(self.name.provider.as_ref()) {
-            self.judge(now, sent, response);
+            self.judge(now, sent, response, report.is_fault);
         }
         let is_contradicted = || self.reporters.hold().is_some_and(|(until, _)| until > now);
         if is_ok && self.hold.is_tested_by(now, start) && !(sent.is_confined && is_contradicted()) {
@@ -357,6 +357,8 @@ impl ProviderAccountState {
         // any limit.
         let is_probe = self.hold.is_tested_by(now, start);
         let is_unexplained = response.verdict == Verdict::Throttled && !is_explained && !is_probe;
+        let is_failure = is_unexplained && rules.avoids_refusing_upstreams();
+        let cuts = is_unexplained && !(is_failure && self.breaker.is_probe(sent.party, start));
         Report {
             reporter: response.reporter,
             is_confined: sent.is_confined,
@@ -365,11 +367,8 @@ impl ProviderAccountState {
             has_headers: response.headers_after > 0 || !response.readings.is_empty(),
             readings,
             hold: hold_for(now, response, setup.hold_max),
-            blamed: is_unexplained
-                .then(|| self.blamed(now, response, rules))
-                .flatten(),
-            is_fault: response.is_fault
-                && response.verdict != Verdict::Ok
+            blamed: cuts.then(|| self.blamed(now, response, rules)).flatten(),
+            is_fault: (is_failure || (response.is_fault && response.verdict != Verdict::Ok))
                 && setup.is_upstream(self.name.provider.as_ref()),
         }
     }

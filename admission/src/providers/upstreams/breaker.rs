@@ -7,13 +7,18 @@
 //! A request can cause its own error, and a confined caller can invent one. So failures count fully only for their own
 //! [party](super::party). A trusted caller's failed connection counts for all, since no request causes that.
 //!
+//! A 429 that no reported limit explains is a failure too, but only if its call began after the last failure. So a burst above a
+//! limit counts once, and an upstream is down only if slowing down has not helped.
+//!
 //! An upstream that hangs reports no failure until its calls time out. So the account is also down while as many of its calls
 //! are [overdue](super::silence).
 
 use super::party::{Party, mark_down};
 use super::silence::Silence;
 use crate::encoding::codec::canonical;
-use crate::limits::{DOWN_PROBE_EVERY, DOWN_PROBE_TURN, FAILURES_UNTIL_DOWN, REPORTER_MEMORY};
+use crate::limits::{
+    DOWN_PROBE_EVERY, DOWN_PROBE_TURN, FAILURES_PER_THROTTLE, FAILURES_UNTIL_DOWN, REPORTER_MEMORY,
+};
 use crate::types::time::Time;
 use crate::{Health, Labels, Micros};
 use std::cmp::Reverse;
@@ -203,6 +208,17 @@ impl Breaker {
         });
         if self.streaks.len() > FAILURES_UNTIL_DOWN as usize {
             self.drop_streak();
+        }
+    }
+
+    /// Counts a 429 that nothing explains, unless its call began before the last failure.
+    pub(in crate::providers) fn throttle(&mut self, now: Time, trial: Trial, is_confirmed: bool) {
+        if self
+            .streaks
+            .last()
+            .is_none_or(|it| trial.start >= it.last_at)
+        {
+            (0..FAILURES_PER_THROTTLE).for_each(|_| self.fail(now, trial, is_confirmed));
         }
     }
 

@@ -235,8 +235,8 @@ impl ProviderAccountState {
         self.breaker.silence.withdraw(sent.party, sent.start.at);
     }
 
-    /// Lets the breaker count a response that the reporters already have.
-    pub(super) fn judge(&mut self, now: Time, sent: Sent<'_>, response: &Response) {
+    /// Lets the breaker count a response that the reporters already have, and whose report `is_fault`.
+    pub(super) fn judge(&mut self, now: Time, sent: Sent<'_>, response: &Response, is_fault: bool) {
         // A call also counts as failed if its caller has given it up, so that verdict proves no answer.
         if response.verdict == Verdict::Failed {
             self.forgo_answer(sent);
@@ -251,6 +251,8 @@ impl ProviderAccountState {
             }
         } else if response.is_fault {
             (self.breaker).fail(now, trial_of(sent), self.reporters.confirm_fault());
+        } else if is_fault {
+            (self.breaker).throttle(now, trial_of(sent), self.reporters.confirm_fault());
         }
     }
 }
