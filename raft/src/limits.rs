@@ -204,9 +204,10 @@ pub const ROUND_TRIP_NEGLIGIBLE: Duration = Duration::from_millis(20);
 pub const ANSWER_ROUND_TRIPS: u32 = 2;
 /// Round trips for which a lease lasts, likewise. The answer that renews it is that to the next heartbeat.
 pub const LEASE_ROUND_TRIPS: u32 = 3;
-/// Syncs between two steps of an election that a voter sees: a write at the candidate and one of its own, each after the sync that
-/// was under way, and one to spare.
-pub const ELECTION_STEP_SYNCS: u32 = 5;
+/// Syncs that a write may take: the one that was under way, and its own.
+pub const WRITE_SYNCS: u32 = 2;
+/// Syncs between two steps of an election that a voter sees: a write at the candidate, one of its own, and one sync to spare.
+pub const ELECTION_STEP_SYNCS: u32 = 2 * WRITE_SYNCS + 1;
 /// Such steps for which evidence of a quorum lasts: the two of an election, and one for its first commit.
 pub const EVIDENCE_ELECTION_STEPS: u32 = 3;
 /// Evidence that is younger than this is taken as it is, which spares the usual request that sum.

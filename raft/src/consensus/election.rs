@@ -15,7 +15,9 @@ use super::latency::Latencies;
 use super::leader_contact::LeaderContact;
 use super::rest::Rest;
 use crate::NodeId;
-use crate::limits::{ELECTION_BACKOFF_DOUBLINGS_MAX, LEASE_ROUND_TRIPS, SYNC_AWAITED_MAX};
+use crate::limits::{
+    ELECTION_BACKOFF_DOUBLINGS_MAX, LEASE_ROUND_TRIPS, SYNC_AWAITED_MAX, WRITE_SYNCS,
+};
 use crate::membership::peer_view::PeerView;
 use crate::types::{LogId, Vote, VoteRequest, VoteResponse};
 use std::cmp::Reverse;
@@ -51,6 +53,8 @@ struct Ballot {
     vote: Option<Vote>,
     /// The candidate, and when its election last made progress.
     backed: Option<(NodeId, Instant)>,
+    /// True while that candidate has got only a pre-vote here, and has not asked for the vote. It may have failed to get enough.
+    awaits_request: bool,
     /// The vote that a candidate has requested, unless the core has refused it.
     requested: Option<Vote>,
     /// Those who have got a pre-vote in this term. Each is backed once, or one that cannot win would hold up the others for ever.
@@ -75,10 +79,15 @@ impl Ballot {
             let is_chosen =
                 vote.committed || candidate(vote) == own || self.requested == Some(vote);
             self.backed = is_chosen.then(|| (candidate(vote), Instant::now()));
-            self.claim = None;
+            (self.claim, self.awaits_request) = (None, false);
             self.pre_voted.retain(|_| term == old.leader_id.term);
         }
         self.vote = Some(vote);
+    }
+
+    fn request(&mut self, vote: Vote) {
+        self.requested = Some(vote);
+        self.awaits_request &= self.backed.is_none_or(|it| it.0 != candidate(vote));
     }
 }
 
@@ -144,7 +153,7 @@ impl Election {
         vote: Vote,
         answer: impl Future<Output = Result<VoteResponse, E>>,
     ) -> Result<VoteResponse, E> {
-        self.ballot().requested = Some(vote);
+        self.ballot().request(vote);
         let answer = answer.await?;
         if answer.vote_granted {
             self.back(candidate(vote));
@@ -178,6 +187,7 @@ impl Election {
     pub(crate) fn back(&self, candidate: NodeId) {
         let mut ballot = self.ballot();
         (ballot.backed, ballot.claim) = (Some((candidate, Instant::now())), None);
+        ballot.awaits_request = false;
     }
 
     /// True while this node backs a candidate, or a leader that has just been elected.
@@ -222,6 +232,7 @@ impl Election {
         ballot.claim = Some((Instant::now(), precedence(request)));
         if ballot.pre_voted.insert(candidate) {
             ballot.backed = Some((candidate, Instant::now()));
+            ballot.awaits_request = true;
         }
         true
     }
@@ -234,6 +245,11 @@ impl Election {
             None => Duration::ZERO,
         };
         let step = self.step().max(self.0.latencies.own_election_step());
+        // The request for the vote comes before this node's own write.
+        let step = match self.ballot().awaits_request {
+            true => step.saturating_sub(WRITE_SYNCS * self.sync()),
+            false => step,
+        };
         if since.elapsed() >= step + backoff {
             // A slow sync that was under way may yet be measured, but a later slowdown must not bring the candidate back.
             let is_over = since.elapsed() >= SYNC_AWAITED_MAX;
