@@ -10,13 +10,19 @@ use crate::provider::local;
 use crate::routing::shard_table::ShardKey;
 use crate::transport::failure::Failure;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_proto::v1::CallOutcome;
 use weir_proto::v1::ReleaseRequest;
 
 impl Shared {
+    /// True if a release would fail again later. A denied one waits for the next token, if one may come.
+    pub(crate) fn is_final(&self, failure: &Failure) -> bool {
+        let follows_token = &self.connections.dialer.follows_token;
+        failure.is_fault() && !(failure.is_denial() && follows_token.load(Ordering::Relaxed))
+    }
+
     /// Keeps the release of a job, after this `failure` if it was sent. False if the job is not worth keeping, or has no room.
     pub(crate) fn keep_release(&self, job: &BackgroundJob, failure: Option<&Failure>) -> bool {
         let BackgroundJobKind::Release(request, _) = &job.kind else {
@@ -24,7 +30,7 @@ impl Shared {
         };
         // The last step of a prepaid grant has the totals of all earlier ones.
         let has_successor = (request.prepaid.as_ref()).is_some_and(|it| it.ended < it.started);
-        if has_successor || failure.is_some_and(Failure::is_fault) || !self.bills_calls() {
+        if has_successor || failure.is_some_and(|it| self.is_final(it)) || !self.bills_calls() {
             return false;
         }
         let release = KeptRelease {
@@ -89,7 +95,7 @@ impl Shared {
             Ok(answer) => {
                 self.ignored_names.note(&request, &answer);
             }
-            Err(failure) if failure.is_fault() => {
+            Err(failure) if self.is_final(&failure) => {
                 self.warn_of_loss(&failure.into_error().to_string());
             }
             Err(failure) => {

@@ -7,6 +7,7 @@ use crate::{Connector, Error, Options, OptionsError};
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use tonic::body::Body;
 use tonic::codegen::Service;
@@ -119,6 +120,8 @@ pub(crate) struct Dialer {
     pub(crate) tls: Option<Tls>,
     connector: Option<Connector>,
     authorization: Mutex<Option<HeaderValue>>,
+    /// True once the owner has shown that it replaces tokens, so that a denial may pass.
+    pub(crate) follows_token: AtomicBool,
     region: Option<HeaderValue>,
 }
 
@@ -134,6 +137,7 @@ impl Dialer {
             tls,
             connector,
             authorization: Mutex::new(token.map(Token::header).transpose()?),
+            follows_token: AtomicBool::new(false),
             region: options.region.as_deref().map(region_header).transpose()?,
         };
         let mut seeds = options.seeds.iter().flat_map(|seed| endpoint_of(seed));
@@ -146,6 +150,7 @@ impl Dialer {
     /// Gives this token to the channels that are made from now on. True if it differs from the last one.
     pub(crate) fn replace_token(&self, token: &str) -> Result<bool, OptionsError> {
         let header = Some(Token(token.to_owned()).header()?);
+        self.follows_token.store(true, Ordering::Relaxed);
         let earlier = std::mem::replace(&mut *lock(&self.authorization), header.clone());
         Ok(earlier != header)
     }

@@ -228,3 +228,19 @@ def test_a_feature_level_that_is_too_low_is_logged(tmp_path: Path, monkeypatch: 
     ):
         assert weir.ctl("status")["feature_level"] == 4
         eventually(lambda: "below feature level 5" in gateway.log(), "the warning", PATIENCE_S, every=0.01)
+
+
+def test_a_call_that_ends_while_the_gateways_token_is_refused_is_billed_with_the_next(rig: Rig) -> None:
+    file, token = rig.directory / "own.token", (rig.weir.directory / "gateway.token").read_text()
+    write_secret(file, token)
+    gateway = rig.use_own_gateway(cluster={"token_file": str(file)})
+    call, sent = rig.hold(ask())
+    write_secret(file, "revoked")
+    other = ask(model="unpriced").plus({"x-weir-tenant": "t-other"})
+    eventually(lambda: rig.send(other).status >= 500, "the token is refused", PATIENCE_S, every=0.05)
+    sent.finish()
+    assert call.answer().status == 200
+    gateway.expect_metric("running_calls", 0)
+
+    write_secret(file, token)
+    rig.expect_exact_bill()

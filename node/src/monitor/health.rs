@@ -80,7 +80,8 @@ impl std::fmt::Display for Readiness {
                 )
             }
             Readiness::Unreachable => f.write_str(
-                "no peer can connect to this node: open its peer address in the firewall, or correct node.peer or listen.peer",
+                "no peer can connect to this node: open its peer address in the firewall, or correct node.peer or listen.peer, \
+                 or renew its certificate if that has expired",
             ),
             Readiness::Disk(fault) => write!(f, "the disk {fault}"),
             Readiness::Stopping => f.write_str("stopping"),

@@ -35,6 +35,8 @@ pub(super) struct DecisionState {
     pub(super) silent_since: Option<Instant>,
     /// The last failure. A try that was cut short does not replace another.
     pub(super) failure: Option<Failure>,
+    /// True if a node that has proved who it is has sent the call on.
+    pub(super) was_redirected: bool,
     /// The shard whose retry budget has counted this decision as a try.
     pub(super) counted_for: Option<ShardKey>,
 }
@@ -68,6 +70,7 @@ impl AttemptDriver {
             retries: RetryState::new(Purpose::Decision),
             silent_since: None,
             failure: None,
+            was_redirected: false,
             counted_for: None,
         };
         self.local_pause = None;
@@ -205,6 +208,7 @@ impl AttemptDriver {
         if self.note_silence(decision, &failure, now) {
             return Step::Ask;
         }
+        decision.was_redirected |= matches!(failure.cause, Cause::NotLeader(_));
         if failure.cause != Cause::CutShort || decision.failure.is_none() {
             decision.failure = Some(failure.clone());
         }

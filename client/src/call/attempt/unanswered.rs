@@ -47,6 +47,10 @@ impl AttemptDriver {
                 }
                 Err(Error::clone(error))
             }
+            // A leader whose certificate has expired is soon replaced.
+            Cause::Untrusted if decision.was_redirected => {
+                self.wait_out_shortage(shard, &failure.message)
+            }
             Cause::Untrusted | Cause::Unconfirmed(_) => Err(failure.clone().into_error()),
             Cause::Overloaded | Cause::Expired | Cause::Crowd(Duration::ZERO) => {
                 Ok(self.back_off(shard, Origin::Overloaded, named))

@@ -323,7 +323,7 @@ impl Guard {
                     self.0.release = None;
                     return Ok((receipt.unwrap_or(recorded), Some(answer)));
                 }
-                Err(failure) if is_step || !failure.is_fault() => break,
+                Err(failure) if is_step || !shared.is_final(&failure) => break,
                 Err(failure) => failure,
             };
             if !shared.amend(request, &failure, self.0.charged.get()) {

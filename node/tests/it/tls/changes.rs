@@ -84,6 +84,29 @@ async fn a_session_ends_with_the_nodes_certificate_and_returns_with_the_next() {
 }
 
 #[tokio::test]
+async fn no_call_fails_when_the_leaders_certificate_expires() {
+    let rig = Rig::started(3).await;
+    let client = rig.worker();
+    let leader =
+        async || Some(client.routes().await.ok()?.routes.first()?.leader).filter(|it| *it > 0);
+    let mut old = None;
+    eventually("a leader", async || {
+        old = leader().await;
+        old.is_some()
+    })
+    .await;
+    let (node, ours, soon) = (old.unwrap(), &rig.authority, SystemTime::now() + SHORT_LIFE);
+    let host = format!("node-{node}.weir");
+    let short = ours.odd("short", &[&host], |it| it.not_after = soon.into());
+    rig.install(node, &[ours], short);
+    eventually("another leader", async || {
+        admit(&client).await.unwrap();
+        SystemTime::now() > soon && leader().await.is_some_and(|it| it != node)
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_cluster_moves_to_tls_one_restart_at_a_time() {
     let mut rig = Rig::new(3).await;
     for node in 1..=3 {

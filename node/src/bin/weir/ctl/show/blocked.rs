@@ -29,7 +29,7 @@ fn remedy(node: u64, address: &str, from: &[u64]) -> Option<String> {
     (!from.is_empty()).then(|| {
         format!(
             "node {node} runs, but {} cannot connect to its peer address {address}: open that address in the \
-             firewall, or correct node.peer or listen.peer on node {node}",
+             firewall, or correct node.peer or listen.peer on node {node}, or renew its certificate if that has expired",
             named("node", from)
         )
     })
