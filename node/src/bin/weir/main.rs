@@ -21,6 +21,7 @@ mod output;
 #[cfg(test)]
 mod reference;
 mod shell;
+mod strangers;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 use std::path::PathBuf;

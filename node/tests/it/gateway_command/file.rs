@@ -1,9 +1,9 @@
 //! `weir gateway --config`.
 
 use super::{KEY_VARIABLE, Provider, call, gateway};
-use crate::command::file;
+use crate::command::{file, run};
 use crate::process::logs;
-use crate::support::{PATIENCE, TARGET, start_with_target};
+use crate::support::{PATIENCE, TARGET, start, start_with_target};
 use tokio::net::UnixDatagram;
 use tokio::time::timeout;
 use weir_kit::{Network, Port, Process, Signal};
@@ -95,4 +95,44 @@ async fn a_gateway_is_checked_reloaded_drained_and_hurried() {
     assert!(process.terminate(PATIENCE).await.unwrap().success());
     assert!(!matches!(second.status.await.unwrap(), Ok(200)));
     cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_listed_server_of_another_cluster_is_named_and_not_used() {
+    let (dir, real, other) = (
+        tempfile::tempdir().unwrap(),
+        start_with_target(3).await,
+        start(1).await,
+    );
+    let servers = [&other, &real].map(|it| it.client_addresses().remove(0));
+    let warning = format!("{} belongs to another cluster", servers[0]);
+    let listen = Network::unused().host(1).of(Port::Client);
+    let text = config(
+        &listen,
+        &servers.join("\", \""),
+        "/a",
+        TARGET,
+        "http://127.0.0.1:9/v1",
+    );
+    let mut check = gateway(&[
+        "--check",
+        "--config",
+        &file(dir.path(), "gateway.toml", &text),
+    ]);
+    let checked = check.output().await.unwrap();
+    let stderr = String::from_utf8(checked.stderr).unwrap();
+    assert!(
+        checked.status.success() && stderr.contains(&warning),
+        "{stderr}"
+    );
+
+    let (servers, backup) = (
+        servers.join(","),
+        file(dir.path(), "backup", "last night's"),
+    );
+    let (_, _, stderr) = run(&["ctl", "--server", &servers, "status"]).await;
+    assert!(stderr.contains(&warning), "{stderr}");
+    let (code, _, stderr) = run(&["ctl", "--server", &servers, "backup", &backup]).await;
+    assert!(code == 2 && stderr.contains(&warning), "{stderr}");
+    assert_eq!(std::fs::read_to_string(backup).unwrap(), "last night's");
 }

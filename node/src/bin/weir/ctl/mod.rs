@@ -54,7 +54,7 @@ use self::commands::watch::WatchArgs;
 use self::credentials::CredentialArgs;
 use self::progress::Progress;
 use self::unknown::Reference;
-use crate::output;
+use crate::{output, strangers};
 use clap::{Args, Subcommand, ValueEnum};
 use std::path::{Path, PathBuf};
 use weir_client::{Client, Options, OptionsError};
@@ -289,6 +289,15 @@ pub(crate) async fn run(mut args: CtlArgs) -> Exit {
         Ok(client) => client,
         Err(error) => return failed(&error),
     };
+    // Other commands would show this mistake by themselves, and are not slowed for it.
+    if matches!(args.command, Command::Status | Command::Backup { .. }) {
+        for stranger in strangers::among(&client, &servers).await {
+            if matches!(args.command, Command::Backup { .. }) {
+                return failed(&CtlError::Usage(strangers::explain(&stranger)));
+            }
+            eprintln!("warning: {}", strangers::explain(&stranger));
+        }
+    }
     let references = args.command.references();
     let answered = answer(client.clone(), args).await;
     if answered.is_ok() {

@@ -3,7 +3,7 @@
 use super::Failure;
 use super::limits::CHECK_WITHIN;
 use super::serve::Source;
-use crate::output;
+use crate::{output, strangers};
 use tokio::time::timeout;
 use weir_client::Client;
 use weir_gateway::StartError;
@@ -14,7 +14,7 @@ use weir_tls::WebServer;
 
 /// Prints each disagreement on a line of stdout. A cluster that cannot be asked is a failure, since nothing was compared.
 pub(super) async fn run(source: &Source) -> Result<(), Failure> {
-    let config = source.load().await?;
+    let config = without_strangers(source.load().await?).await;
     for warning in &config.warnings {
         eprintln!("warning: {warning}");
     }
@@ -53,6 +53,18 @@ pub(super) fn check_certificate(config: &Config) -> Result<(), Failure> {
         WebServer::load(&tls.cert, &tls.key).map_err(StartError::from)?;
     }
     Ok(())
+}
+
+/// The configuration without the servers of other clusters.
+pub(super) async fn without_strangers(mut config: Config) -> Config {
+    // Whoever needs a client says why there is none.
+    if let Ok(client) = client_of(&config) {
+        for stranger in strangers::among(&client, &config.cluster.servers).await {
+            eprintln!("warning: not used: {}", strangers::explain(&stranger));
+            config.cluster.servers.retain(|it| *it != stranger);
+        }
+    }
+    config
 }
 
 /// A client with the gateway's own credentials.

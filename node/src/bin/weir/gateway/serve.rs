@@ -124,7 +124,7 @@ fn warn_of(config: &Config) {
 pub(super) async fn start(config: Config) -> Result<Gateway, Failure> {
     weir_gateway::set_build(VERSION, COMMIT);
     weir_gateway::link_spans(weir_node::traceparent::link);
-    let gateway = Gateway::start(config).await?;
+    let gateway = Gateway::start(super::check::without_strangers(config).await).await?;
     tracing::info!(
         target: LOG,
         listen = %gateway.addr(),
