@@ -158,6 +158,32 @@ def test_prices_follow_their_table_but_outlast_its_failure_and_keep_the_users_ow
             assert re.search(r'gpt-5\b.*output_tokens = "70', typed(shell, export))
         assert (tmp_path / "weir-data/prices.source").read_text().strip() == table.url
 
+        # A policy with only its own prices no longer follows the table, whose names would come before `*`.
+        table.body = good
+        (tmp_path / "own.toml").write_text('[[target]]\nname = "llm"\nprovider = "any"\nprices.model."*" = { tokens = "20" }\n')
+        with gateway(reader, tmp_path, base, flags) as (_, shell):
+            typed(shell, "weir ctl --data weir-data apply -f own.toml --yes")
+        with gateway(reader, tmp_path, base, flags) as (_, shell):
+            assert "gpt-5" not in typed(shell, export)
+
+
+def test_a_server_without_a_key_beside_paid_providers_uses_no_budget(tmp_path: Path, mock: str) -> None:
+    base = free_base_port()
+    urls = dict.fromkeys(["https://api.openai.com", "https://api.anthropic.com"], f"http://{mock}")
+    reader, own = Reader.of("docs/guides/gateway.md", base, urls), f"--upstream http://{mock}/own/v1 --key-env none"
+    with (
+        table_of_prices() as table,
+        gateway(reader, tmp_path, base, f"{APIS} {own} --api openai --prices {table.url}") as (_, shell),
+    ):
+        body = json.dumps({"model": "llama3.2", "messages": [{"role": "user", "content": "Hi"}]})
+        for tenant, route in [("paid", "openai"), ("own", "openai-2")]:
+            key = f"$(weir ctl --data weir-data key create {tenant})"
+            url = f"127.0.0.1:{base + GATEWAY}/{route}/v1/chat/completions"
+            typed(shell, f"curl -sf {url} -H \"Authorization: Bearer {key}\" -d '{body}'")
+        rows = csv.DictReader(typed(shell, "weir ctl --data weir-data ledger llm --csv").splitlines())
+        assert {it["tenant"] for it in rows if float(it["total_usd"])} == {"paid"}
+        assert "the cluster agrees" in typed(shell, "PROVIDER_KEY=a ANTHROPIC_KEY=b weir gateway --config weir-data/gateway.toml --check")
+
 
 def test_the_guide_to_your_own_model_runs_as_written(tmp_path: Path, mock: str) -> None:
     base = free_base_port()

@@ -37,6 +37,13 @@ pub(super) fn entry_for<'a>(
     );
     // Google's responses name a model as a resource.
     let answered = answered.strip_prefix("models/").unwrap_or(answered);
+    // Bedrock's name no model, but the ARN of a model or of an inference profile ends in its id.
+    let arn =
+        asked.filter(|it| it.starts_with("arn:") && own.is_some_and(|it| it.entry.is_default()));
+    let id = arn
+        .filter(|_| answered.is_empty())
+        .and_then(|it| it.rsplit('/').next());
+    let answered = id.unwrap_or(answered);
     if answered.is_empty() || asked == Some(answered) {
         return own;
     }

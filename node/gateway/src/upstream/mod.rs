@@ -66,6 +66,11 @@ pub struct Upstream {
 }
 
 impl Upstream {
+    /// False if its calls are sent without a credential.
+    pub fn has_key(&self) -> bool {
+        self.credential.is_some()
+    }
+
     /// Its own name for a caller's model, if that differs.
     pub(crate) fn own_name(&self, model: Option<&str>) -> Option<&str> {
         let own = self.models.as_ref()?.get(model?)?.as_str();

@@ -1,7 +1,8 @@
 //! The prices of a policy by name, as files and plans have them.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use weir_admission::lean::IntoTree as _;
+use weir_admission::lean::{IntoTree as _, LeanSort as _};
 use weir_admission::{DimensionName, LabelValue};
 use weir_proto::v1 as wire;
 
@@ -59,6 +60,23 @@ impl PriceList {
         PriceList(entries.chain(aliases).into_tree())
     }
 
+    /// A list by which every call costs nothing, and is marked as an estimate.
+    pub fn free_by_guess() -> PriceList {
+        let mut entry = Entry::default();
+        entry
+            .plain
+            .insert(DimensionName::INPUT_TOKENS.to_owned(), 0);
+        entry
+            .plain
+            .insert(DimensionName::OUTPUT_TOKENS.to_owned(), 0);
+        entry.details.estimated = true;
+        PriceList(
+            [(LabelValue::OTHERS.to_owned(), Priced::Entry(entry))]
+                .into_iter()
+                .into_tree(),
+        )
+    }
+
     /// Replaces all prices of a policy by these, for the values of `label`.
     pub fn put(self, label: &str, policy: &mut wire::Policy) {
         let mut values = BTreeMap::new();
@@ -99,10 +117,19 @@ impl PriceList {
     /// Like [`PriceList::overlaid`], but a name or pattern of the `own` list also displaces the names that it matches. `*` and other
     /// fallbacks displace nothing, and a name stays if an alias of the `own` list needs it.
     #[must_use]
-    pub fn beneath(mut self, own: &PriceList) -> PriceList {
-        let patterns = own
-            .names()
-            .filter(|(name, it)| *name != LabelValue::OTHERS && !is_fallback(name, it));
+    pub fn beneath(self, own: &PriceList) -> PriceList {
+        self.displaced_by(own, |name, it| {
+            name != LabelValue::OTHERS && !is_fallback(name, it)
+        })
+    }
+
+    /// Like [`PriceList::beneath`], but only names displace, namely their dated forms, which providers put into their answers.
+    pub(super) fn beneath_names(self, own: &PriceList) -> PriceList {
+        self.displaced_by(own, |name, _| !name.ends_with('*'))
+    }
+
+    fn displaced_by(mut self, own: &PriceList, displaces: fn(&str, &Priced) -> bool) -> PriceList {
+        let patterns = own.names().filter(|(name, it)| displaces(name, it));
         let patterns = Vec::from_iter(patterns.filter_map(|it| LabelValue::new(it.0).ok()));
         let chains = own.0.keys().flat_map(|alias| {
             std::iter::successors(own.step(alias), |it| self.step(it)).take(CHAIN_MAX)
@@ -161,22 +188,22 @@ impl PriceList {
             of([DimensionName::INPUT_TOKENS, DimensionName::INPUT])
                 .saturating_add(of([DimensionName::OUTPUT_TOKENS, DimensionName::OUTPUT]))
         };
-        let mut dearest: BTreeMap<String, Entry> = BTreeMap::new();
+        let mut families: BTreeMap<String, Vec<&Entry>> = BTreeMap::new();
         for (name, entry) in self.entries().filter(|it| price(it.1) > 0) {
             let family = name
                 .split_once('-')
                 .filter(|_| !name.contains('/'))
                 .map(|it| format!("{}-*", it.0));
             for pattern in family.into_iter().chain([LabelValue::OTHERS.to_owned()]) {
-                if dearest
-                    .get(&pattern)
-                    .is_none_or(|it| price(it) < price(entry))
-                {
-                    dearest.insert(pattern, entry.clone());
-                }
+                families.entry(pattern).or_default().push(entry);
             }
         }
-        for (pattern, mut entry) in dearest {
+        let guesses = Vec::from_iter(families.into_iter().filter_map(|(pattern, mut entries)| {
+            entries.lean_sort_by_key(|it| Reverse(price(it)));
+            let dear = *entries.get(entries.len() / OUTLIER_PART)?;
+            Some((pattern, dear.clone()))
+        }));
+        for (pattern, mut entry) in guesses {
             entry.details.estimated = true;
             self.0.entry(pattern).or_insert(Priced::Entry(entry));
         }
@@ -213,6 +240,10 @@ fn is_fallback(name: &str, priced: &Priced) -> bool {
     name.ends_with('*') && matches!(priced, Priced::Entry(it) if it.details.estimated)
 }
 
+/// A fallback leaves out the dearest of every so many models. The very dearest costs sixty times the median, and three running calls
+/// to a deployment with a name of its own would reserve a month's budget at its prices.
+const OUTLIER_PART: usize = 10;
+
 /// The most aliases in a row that [`PriceList::overlaid`] follows. Each list adds one when the chain passes through it.
 const CHAIN_MAX: usize = 4;
 
@@ -224,6 +255,18 @@ mod tests {
         let entries = String::from_iter(entries.iter().map(|it| format!("prices.model.{it}\n")));
         let file = format!("[[target]]\nname = 't'\n{entries}");
         PriceList::of(&crate::parse(&file).unwrap()[0].policy)
+    }
+
+    #[test]
+    fn a_fallback_has_the_prices_of_the_dearest_model_that_is_no_outlier() {
+        for (models, expected) in [(9, "m-9"), (10, "m-9"), (20, "m-18")] {
+            let lines =
+                Vec::from_iter((1..=models).map(|it| format!("m-{it} = {{ input = {it} }}")));
+            let mut all = list(&Vec::from_iter(lines.iter().map(String::as_str)));
+            all.add_fallbacks();
+            let plain = |name| &all.entry(name).unwrap().plain;
+            assert_eq!([plain("*"), plain("m-*")], [plain(expected); 2]);
+        }
     }
 
     #[test]
@@ -241,6 +284,9 @@ mod tests {
             .insert("mine".into(), Priced::Alias("gpt-4o-2024-05-13".into()));
         assert_eq!(names(own), "gpt-4o gpt-4o-2024-05-13 mine");
         assert_eq!(names(list(&["'gpt-*' = { input = 3 }"])), "gpt-*");
+        let imported = |own| list(&[model, dated]).beneath_names(&list(&[own])).0.len();
+        assert_eq!(imported("gpt-4o = { input = 3 }"), 1);
+        assert_eq!(imported("'gpt-*' = { input = 3 }"), 3);
         let stale = list(&["'gpt-*' = { input = 3, estimated = true }"]);
         assert_eq!(names(stale), "gpt-* gpt-4o gpt-4o-2024-05-13");
     }

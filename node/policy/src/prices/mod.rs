@@ -22,6 +22,7 @@ pub(crate) mod write;
 use self::entry::Mapping;
 pub use self::list::{Entry, PriceList, Priced};
 use self::names::Names;
+pub use self::names::is_maker;
 pub use self::source::Tables;
 pub use self::table::Table;
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,8 +47,8 @@ pub struct Options {
     pub qualify: bool,
     /// Where a price rises with the size of the prompt, take the highest for all sizes.
     pub highest: bool,
-    /// Bill a model that the table lacks as an estimate, at the prices of the dearest one whose name begins with the same word, or
-    /// else of the dearest of all.
+    /// Bill a model that the table lacks as an estimate, at the prices of the dearest of those whose names begin with the same word, or
+    /// else of all. The dearest tenth of those does not count.
     pub fallback: bool,
     /// Import only what version 4 of the rules has: a price for each dimension, and no aliases or patterns.
     pub plain: bool,

@@ -19,6 +19,11 @@ const MAKERS: [&str; 16] = [
     "cohere", "voyage", "voyageai", "perplexity",
 ];
 
+/// True for a provider that makes models of its own, as either table calls it.
+pub fn is_maker(provider: &str) -> bool {
+    MAKERS.contains(&provider)
+}
+
 /// The names that the selected models claim.
 pub(super) struct Names<'a> {
     table: &'a Table,
@@ -230,8 +235,8 @@ impl<'a> Names<'a> {
             (
                 entry.is_free(),
                 unlisted,
-                !has_prefix(model),
                 self.position(model),
+                !has_prefix(model),
                 !is_own,
             )
         });

@@ -128,7 +128,11 @@ impl Source {
         // Details that a file gives apart from its own entries replace those of the table.
         details.retain(|name, _| !own.0.contains_key(name));
         let typed = Vec::from_iter(own.entries().map(|it| it.0).chain(details.keys()).cloned());
-        import.prices.clone().overlaid(&own).put(&label, policy);
+        import
+            .prices
+            .clone()
+            .beneath_names(&own)
+            .put(&label, policy);
         policy.price_details.extend(details);
         slips.extend(of_dropped_prices(&typed, policy, &import.prices));
         let mut notes = import.notes;

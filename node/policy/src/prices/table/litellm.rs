@@ -21,7 +21,7 @@ const RENAMED: [(&str, &str); 5] = [
 ];
 
 /// The other keys that have a kind. Of several for one kind, the first with a price counts.
-const KINDS: [(&str, &str); 16] = [
+const KINDS: [(&str, &str); 17] = [
     ("input_cost_per_token_cache_hit", "cache_read"),
     (
         "cache_creation_input_token_cost_above_1hr",
@@ -42,6 +42,7 @@ const KINDS: [(&str, &str); 16] = [
     (SEARCH, "web_searches"),
     (GROUNDING, "grounded_prompts"),
     ("ocr_cost_per_page", "pages"),
+    ("input_cost_per_character", "characters"),
     ("input_cost_per_second", "seconds"),
     ("output_cost_per_second", "seconds"),
 ];
@@ -305,6 +306,16 @@ fn assign_kinds(model: &mut Model, mode: &str) {
             clause.rates.insert("output".to_owned(), audio);
         }
     }
+    // Only plain prices are reserved, so an image would otherwise hold none of a budget while it is made.
+    for clause in model
+        .clauses
+        .iter_mut()
+        .filter(|_| mode == "image_generation")
+    {
+        if let Some(image) = clause.rates.get("output_cost_per_image_token").copied() {
+            clause.rates.entry("output".to_owned()).or_insert(image);
+        }
+    }
     let rates = || model.clauses.iter().flat_map(|it| &it.rates);
     let is_paid =
         |key: &str| rates().any(|(its, rate)| its == key && rate.is_none_or(|it| it.pico_usd > 0));
@@ -322,7 +333,11 @@ fn assign_kinds(model: &mut Model, mode: &str) {
         .map(|(_, kind)| (kind, kind))
         .into_iter()
         .chain(KINDS);
-    let all = all.filter(|(key, kind)| *kind != "seconds" || counts_seconds(key));
+    let all = all.filter(|(key, kind)| match *kind {
+        "seconds" => counts_seconds(key),
+        "characters" => mode == "audio_speech" && !has_tokens,
+        _ => true,
+    });
     let mut given = Vec::from_iter(all.filter(|(key, _)| rates().any(|(its, _)| its == key)));
     given.lean_sort_by_key(|(key, _)| !is_paid(key));
     for (key, kind) in given {

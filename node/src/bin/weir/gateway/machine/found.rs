@@ -26,7 +26,7 @@ const DEFAULT_POLICY: &str = "[[target]]\nname = \"any\"\nprovider = \"any\"\n";
 pub(super) async fn set_up(machine: &Machine, policy: Option<PolicyFile>) -> Result<bool, Failure> {
     let dir = &machine.dir;
     let (fetched, budget) = (machine.prices.as_ref(), machine.budget);
-    let is_priced = fetched.is_some() || budget.is_some();
+    let (is_priced, is_applied) = (fetched.is_some() || budget.is_some(), policy.is_some());
     if dir.is_founded() {
         if let Some(policy) = policy {
             apply(machine, &admin_of(machine, "--policy").await?, policy).await?;
@@ -41,9 +41,14 @@ pub(super) async fn set_up(machine: &Machine, policy: Option<PolicyFile>) -> Res
                 "--prices"
             };
             let admin = admin_of(machine, flag).await?;
-            prices::put((machine, &machine.gateway), &admin, fetched, budget)
-                .await
-                .map_err(|it| it.during(flag))?;
+            prices::put(
+                (machine, &machine.gateway),
+                &admin,
+                (fetched, is_applied),
+                budget,
+            )
+            .await
+            .map_err(|it| it.during(flag))?;
         }
         return Ok(false);
     }
@@ -62,9 +67,14 @@ pub(super) async fn set_up(machine: &Machine, policy: Option<PolicyFile>) -> Res
             .map_err(failed)?;
     }
     if is_priced {
-        prices::put((machine, &machine.gateway), &admin, fetched, budget)
-            .await
-            .map_err(failed)?;
+        prices::put(
+            (machine, &machine.gateway),
+            &admin,
+            (fetched, is_applied),
+            budget,
+        )
+        .await
+        .map_err(failed)?;
     }
     dir.set_founded()?;
     Ok(true)

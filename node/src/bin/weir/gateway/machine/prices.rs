@@ -1,7 +1,7 @@
 //! `--budget` and `--prices`: keeps the prices of the gateway's targets equal to those of an open table.
 //!
 //! The directory has the table's place, and the prices that were last taken from it. An entry of a policy that differs from those
-//! is the user's own, and stays.
+//! is the user's own, and stays. A policy that has been replaced by one with only its own prices no longer follows the table.
 
 use super::Machine;
 use super::dir::{Dir, GATEWAY_FILE, PRICES_FILE, PRICES_SOURCE};
@@ -16,10 +16,11 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use weir_admission::LabelName;
+use weir_admission::lean::LeanSort as _;
 use weir_client::{Client, Error};
 use weir_gateway::config::{Api, Config, Route};
-use weir_policy::prices::{Options, PriceList, Table};
-use weir_policy::{Budget, priced_label};
+use weir_policy::prices::{Options, PriceList, Table, is_maker};
+use weir_policy::{Budget, priced_label, set_upstream_prices};
 use weir_proto::convert::policy::read_unchecked;
 use weir_proto::v1 as wire;
 use weir_provider::Profiles;
@@ -95,10 +96,12 @@ impl Fetched {
                 .providers
                 .extend(Some(name.clone()).filter(|it| !options.providers.contains(it)));
         }
+        // Of several that sell a model under one name, its maker's prices hold.
+        options.providers.lean_sort_by_key(|it| !is_maker(it));
         let prices = table.import(&options).map_err(failed)?.prices;
         let chosen = Some(options.providers.join(", ")).filter(|it| !it.is_empty());
         eprintln!(
-            "note: took the prices of {}; other models are billed as estimates, at the dearest",
+            "note: took the prices of {}, of which the first counts where they differ; other models are billed as estimates",
             chosen.as_deref().unwrap_or("all providers")
         );
         Ok(Fetched {
@@ -153,11 +156,47 @@ fn providers_of(gateway: &Config) -> Vec<Vec<String>> {
     each.collect()
 }
 
-/// Puts new prices, a budget or both into the policy of each target.
+/// Gives the upstreams without a key, among others that have one, a price of nothing. Their models are probably the user's own,
+/// and would be billed at a high guess. The bills are marked, since such an upstream may be a paid provider's proxy.
+fn spare_own_servers(gateway: &Config, target: &str, policy: &mut wire::Policy) {
+    let routes = routes_with_models(gateway).filter(|it| it.target == target);
+    let sole = routes
+        .filter(|it| it.upstreams.len() == 1)
+        .flat_map(|it| &it.upstreams);
+    let sole = Vec::from_iter(sole);
+    let has = |is_keyed| sole.iter().any(|it| it.has_key() == is_keyed);
+    if !(has(true) && has(false) && policy.provider.is_some()) {
+        return;
+    }
+    // A policy that lists some of a gateway's upstreams has to list all.
+    for upstream in sole {
+        if policy.upstreams.iter().any(|it| it.name == upstream.name) {
+            continue;
+        }
+        let profiles = Profiles::built_in();
+        let mut entry = wire::Upstream {
+            name: upstream.name.clone(),
+            profile: (profiles.find(&upstream.provider)).map(|it| it.name().to_owned()),
+            ..wire::Upstream::default()
+        };
+        if !upstream.has_key() {
+            let mut free = wire::Policy::default();
+            PriceList::free_by_guess().put(LabelName::MODEL, &mut free);
+            set_upstream_prices(&mut entry, free);
+            eprintln!(
+                "note: upstream {} has no key, so its calls are free; to bill them, change its prices in the policy of target {target}",
+                upstream.name
+            );
+        }
+        policy.upstreams.push(entry);
+    }
+}
+
+/// Puts new prices, a budget or both into the policy of each target. `is_applied` says that this start has applied `--policy`.
 pub(super) async fn put(
     (machine, gateway): (&Machine, &Config),
     admin: &Client,
-    fetched: Option<&Fetched>,
+    (fetched, is_applied): (Option<&Fetched>, bool),
     budget: Option<Budget>,
 ) -> Result<(), Failure> {
     let last = std::fs::read_to_string(machine.dir.file(PRICES_FILE))
@@ -169,6 +208,9 @@ pub(super) async fn put(
         let target = admin.get_target(name).await?;
         let old = target.policy.unwrap_or_default();
         let mut policy = old.clone();
+        let (all, none) = (PriceList::of(&old), PriceList::default());
+        let own = all.clone().without(&last);
+        let has_left_table = !is_applied && last != none && all != none && own == all;
         match (
             &prices,
             priced_label(&old).filter(|it| *it != LabelName::MODEL),
@@ -176,10 +218,16 @@ pub(super) async fn put(
             (Some(_), Some(label)) => eprintln!(
                 "warning: target {name} keeps its prices, since they depend on {label:?} and not on the model"
             ),
-            (Some(prices), None) => prices
-                .clone()
-                .beneath(&PriceList::of(&old).without(&last))
-                .put(LabelName::MODEL, &mut policy),
+            (Some(_), None) if has_left_table => eprintln!(
+                "note: target {name} keeps its prices, since all are your own; to add the table's, start once with --policy and --prices"
+            ),
+            (Some(prices), None) => {
+                prices
+                    .clone()
+                    .beneath(&own)
+                    .put(LabelName::MODEL, &mut policy);
+                spare_own_servers(gateway, name, &mut policy);
+            }
             (None, _) => {}
         }
         if let Some(budget) = budget {
@@ -294,7 +342,7 @@ async fn refresh(machine: &Machine, text: &str) -> Result<(), Failure> {
     put(
         (machine, &gateway),
         &admin_of(machine, "--prices").await?,
-        Some(&fetched),
+        (Some(&fetched), false),
         None,
     )
     .await
