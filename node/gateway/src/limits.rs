@@ -181,8 +181,11 @@ pub const TEXT_BYTES_PER_TOKEN_USUAL: u64 = 4;
 /// The bytes of an inline document's base64 for each token, until the provider has counted the input. A page of a
 /// PDF has roughly 64 kB of base64 and 2,000 tokens.
 pub const DOCUMENT_BYTES_PER_TOKEN: u64 = 32;
-/// The most tokens that such a call's documents count for. It is a usual context window, and scans have many bytes for few tokens.
+/// The most tokens that a call's documents count for, and what input that the provider adds counts for. It is a usual context
+/// window, and scans have many bytes for few tokens.
 pub const DOCUMENT_TOKENS_MAX: u64 = 200_000;
+/// The output that an overdraft reserves for each image. The largest have about 7,000 tokens, which may cost four times the plain price.
+pub const IMAGE_TOKENS_MAX: u64 = 32_768;
 /// An error quotes its request if that has the first so many bytes of the message. No phrase that a profile believes is shorter.
 pub(crate) const QUOTED_BYTES: usize = 16;
 /// The output that prepaid credit with an overdraft reserves for an answer without a maximum. No model of the large providers gives more.

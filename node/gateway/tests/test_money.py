@@ -2,11 +2,12 @@
 
 import struct
 from concurrent.futures import ThreadPoolExecutor
+from urllib.parse import quote
 
 import pytest
 
 from answers import INPUT_PRICE, JSON, OUTPUT_PRICE, Reply, dumps
-from caller import PATIENCE_S, Request, ask, refused
+from caller import PATIENCE_S, Request, ask, bearer, refused
 from rig import Rig, gateway, routes, target, unique
 from servers import eventually
 
@@ -86,6 +87,17 @@ def test_a_renamed_model_is_settled_only_at_its_answers_price(rig: Rig, name: st
     assert rig.weir.ledger(own, tenant=tenant) == tuple((100 * INPUT_PRICE + OUTPUT_PRICE) * it for it in times)
 
 
+def test_a_model_that_is_named_by_its_arn_has_the_prices_of_its_id(rig: Rig) -> None:
+    own, others = unique("own"), 'prices.model."*" = { input_tokens = "9999", output_tokens = "9999" }'
+    rig.weir.apply(target(own, more=others + '\npriority = [{ name = "interactive", weight = 1 }]'))
+    rig.use_own_gateway(({"prefix": "/own", "api": "bedrock", "target": own}, {"provider": "bedrock"}))
+    usage = {"inputTokens": 100, "outputTokens": 1, "totalTokens": 101}
+    rig.mock.script(Reply([dumps({"stopReason": "end_turn", "usage": usage})], 200, JSON))
+    arn = quote("arn:aws:bedrock:us-east-1:123456789012:inference-profile/chat", safe="")
+    rig.served(ask("bedrock").at(f"/own/model/{arn}/converse"))
+    rig.weir.expect_bill(100 * INPUT_PRICE + OUTPUT_PRICE, own)
+
+
 def test_no_spare_capacity_for_one_tenants_flex_calls_slows_no_other(rig: Rig) -> None:
     use_target(rig)
     flex = Request(OWN, dumps({"model": "chat", "messages": [], "service_tier": "flex"}))
@@ -97,15 +109,37 @@ def test_no_spare_capacity_for_one_tenants_flex_calls_slows_no_other(rig: Rig) -
         rig.served(ask().at(OWN).plus({"x-weir-wait-ms": "5000"}))
 
 
-def test_parallel_documents_overdraw_credit_by_one_call_at_most(rig: Rig) -> None:
+def test_each_key_of_a_team_has_its_own_cap(rig: Rig) -> None:
+    use_target(rig, BUDGET + '{ name = "member", each = "gateway_key", dimension = "requests", kind = "fixed", per = "month", cap = 1, queue_max = 0 },')
+    ann, bob = (bearer(rig.weir.key(unique(it), "--tenant", rig.tenant)) for it in ("ann", "bob"))
+    limits = [rig.send_plain(ask().at(OWN).plus(it)).headers.get("x-weir-limit") for it in (ann, ann, bob, bob)]
+    assert limits == [None, "member", None, "member"]
+
+
+def asking(*blocks: object, **fields: object) -> Request:
+    messages = [{"role": "user", "content": [{"type": "text", "text": "Hi"}, *blocks]}]
+    return Request(OWN, dumps({"model": "chat", "max_tokens": 1, "messages": messages, **fields}))
+
+
+DEARER_THAN_THEY_LOOK = {
+    "inline file": asking({"type": "file", "file": {"file_data": "data:application/pdf;base64," + "QUJD" * 160_000}}),
+    "file by its URL": asking({"type": "input_file", "file_url": "https://files.test/a.pdf"}),
+    "source by its URL": asking({"type": "document", "source": {"type": "url", "url": "https://files.test/a.pdf"}}),
+    "search": asking(tools=[{"type": "web_search"}]),
+    "image": Request("/own/v1/images/generations", dumps({"model": "chat", "prompt": "A cat"})),
+}
+
+
+@pytest.mark.parametrize("kind", [*DEARER_THAN_THEY_LOOK, "plain"])
+def test_parallel_calls_overdraw_credit_by_one_call_at_most(rig: Rig, kind: str) -> None:
     use_target(rig, CREDIT.replace('"$0"', f'"${15_000 * INPUT_PRICE / 1e12:.6f}", overdraft = true'))
-    file = {"type": "file", "file": {"file_data": "data:application/pdf;base64," + "QUJD" * 160_000}}
-    body = dumps({"model": "chat", "max_tokens": 1, "messages": [{"role": "user", "content": [file]}]})
-    answer = dumps({"choices": [{"finish_reason": "stop"}], "usage": {"prompt_tokens": 20_000, "completion_tokens": 1}})
+    call = DEARER_THAN_THEY_LOOK.get(kind) or asking(tools=[{"type": "function", "function": {"name": "web_search"}}])
+    usage = {"prompt_tokens": 20_000 if kind in DEARER_THAN_THEY_LOOK else 20, "completion_tokens": 1}
+    answer = dumps({"choices": [{"finish_reason": "stop"}], "usage": usage})
     rig.mock.script(*[Reply([answer[:1], answer[1:]], gap_s=0.5)] * 4)
     with ThreadPoolExecutor(4) as callers:
-        statuses = callers.map(lambda _: rig.send(Request(OWN, body)).status, range(4))
-    assert sorted(statuses) == [200, 402, 402, 402]
+        statuses = callers.map(lambda _: rig.send(call).status, range(4))
+    assert sorted(statuses) == ([200, 402, 402, 402] if kind in DEARER_THAN_THEY_LOOK else [200] * 4)
 
 
 def sound(head: bytes, size: int) -> Request:

@@ -37,6 +37,8 @@ pub(crate) struct Outline {
     pub(super) overdraft: Option<Overdraft>,
     /// The label in the `each` of every limit that has an account for each member of a tenant, by the limit's name.
     members: BTreeMap<String, String>,
+    /// True if a limit or the ledger goes by the name of a call's key.
+    tells_keys_apart: bool,
     /// The routes that have been compared with these upstreams. A reload makes new routes.
     compared: Mutex<Vec<Weak<Route>>>,
 }
@@ -75,6 +77,9 @@ impl Outline {
             is_free: policy.prices.is_empty()
                 && policy.upstreams.iter().all(|it| it.prices.is_empty()),
             members: members.into_tree(),
+            tells_keys_apart: (policy.scoped_limits.iter().map(|it| &it.each))
+                .chain([&policy.ledger_label])
+                .any(|it| it.as_deref() == Some(LabelName::GATEWAY_KEY)),
             compared: Mutex::default(),
         }
     }
@@ -123,6 +128,7 @@ impl Outline {
             && (self.has_budget, self.has_credit) == (other.has_budget, other.has_credit)
             && self.overdraft == other.overdraft
             && self.members == other.members
+            && self.tells_keys_apart == other.tells_keys_apart
     }
 
     /// Logs where one of a gateway's `routes` disagrees with the policy's upstreams or members, unless that has been done.
@@ -159,8 +165,8 @@ impl Outline {
     ) -> Call {
         let priority = self.priority(&identity.priority);
         let mut call = Call::new(target, &*identity.tenant, priority);
-        if let Some(name) = identity.key_name.as_deref() {
-            call = call.label(LabelName::GATEWAY_KEY, name);
+        if identity.key_name.is_some() || self.tells_keys_apart {
+            call = call.label(LabelName::GATEWAY_KEY, &*identity.holder);
         }
         // A session carries no trace context. Other calls stay in it, where asks are cheaper and waiting calls are woken.
         match traceparent {

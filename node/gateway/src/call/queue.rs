@@ -351,7 +351,10 @@ impl Admission<'_> {
     fn call(&self, ask: &Ask) -> Call {
         let (call, counts) = (self.call.clone(), |it: &str| self.outline.counts(it));
         let call = match self.outline.overdraft {
-            Some(overdraft) => self.prepared.bounded_call(call, &counts, overdraft),
+            Some(overdraft) => {
+                self.prepared
+                    .bounded_call(call, &counts, (overdraft, self.route.api))
+            }
             None => self.prepared.call(call, &counts),
         };
         // Only a budget has reservations that a dead gateway would keep from others for long.
@@ -414,8 +417,7 @@ impl Admission<'_> {
     /// What a refusal has to add if its limit has an account for each member, and the call names none.
     fn lack_of_label(&self, limit: &str) -> Option<String> {
         let label = self.outline.member_label(limit)?;
-        let is_of_key = label == LabelName::GATEWAY_KEY && self.identity.key_name.is_some();
-        if is_of_key || self.prepared.has_label(label) {
+        if label == LabelName::GATEWAY_KEY || self.prepared.has_label(label) {
             return None;
         }
         let remedy = if self.route.caller_labels.iter().any(|it| it == label) {

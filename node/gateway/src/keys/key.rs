@@ -15,6 +15,8 @@ const ANONYMOUS: &str = "anonymous";
 pub(crate) struct CallerKey {
     /// Empty for a caller that is let in because access control is off.
     pub(crate) id: String,
+    /// Its principal's.
+    name: Arc<str>,
     /// The tenant of calls that name none.
     pub(crate) tenant: Arc<str>,
     /// The patterns of further tenants that calls may name.
@@ -36,16 +38,20 @@ pub(crate) struct Identity {
     pub(crate) priority: String,
     /// The name of a key that may call for several tenants, which its calls have as a label.
     pub(crate) key_name: Option<Arc<str>>,
+    /// The name of any key. It is that label where a policy tells a tenant's keys apart.
+    pub(crate) holder: Arc<str>,
 }
 
 impl CallerKey {
     pub(super) fn new(principal: Principal, token: Token) -> CallerKey {
+        let name = principal.name.as_str().into();
         let (tenant, tenants) = match principal.bound_tenant.is_empty() {
             true => (principal.name, principal.tenants),
             false => (principal.bound_tenant, Vec::new()),
         };
         CallerKey {
             id: token.id,
+            name,
             tenant: tenant.into(),
             tenants,
             targets: principal.targets,
@@ -96,6 +102,7 @@ impl CallerKey {
             tenant: tenant.unwrap_or_else(|| self.tenant.clone()),
             priority: priority.cloned().unwrap_or_default(),
             key_name: has_several.then(|| self.tenant.clone()),
+            holder: self.name.clone(),
         };
         self.check(target, &identity).map(|()| identity)
     }

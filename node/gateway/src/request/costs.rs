@@ -2,9 +2,9 @@
 
 use super::body::Facts;
 use super::endpoint::Work;
-use crate::config::Route;
+use crate::config::{Api, Route};
 use crate::limits::{
-    DOCUMENT_BYTES_PER_TOKEN, DOCUMENT_TOKENS_MAX, TEXT_BYTES_PER_TOKEN_MAX,
+    DOCUMENT_BYTES_PER_TOKEN, DOCUMENT_TOKENS_MAX, IMAGE_TOKENS_MAX, TEXT_BYTES_PER_TOKEN_MAX,
     TEXT_BYTES_PER_TOKEN_USUAL,
 };
 use http::HeaderMap;
@@ -100,13 +100,30 @@ impl Tokens {
         }
     }
 
-    /// The bounds with the tokens of the documents.
-    pub(super) fn with_documents(self) -> Tokens {
+    /// The bounds with the tokens of the documents. Input that is `unseen`, since the provider adds it, may fill a context.
+    pub(super) fn with_documents(self, unseen: bool) -> Tokens {
+        let more = if unseen {
+            DOCUMENT_TOKENS_MAX
+        } else {
+            self.documents
+        };
         Tokens {
-            input_max: self.input_max + self.documents,
-            sum_max: self.sum_max + self.documents,
+            input_max: self.input_max + more,
+            sum_max: self.sum_max + more,
             documents: 0,
             ..self
+        }
+    }
+
+    /// Bounds that hold for a call which makes this many `images`.
+    pub(super) fn of_images(images: u32) -> Tokens {
+        let output_max = (u64::from(images) * IMAGE_TOKENS_MAX).min(ESTIMATE_TOKENS_MAX);
+        Tokens {
+            input: 1,
+            input_max: 1,
+            output_max,
+            sum_max: 1 + output_max,
+            documents: 0,
         }
     }
 
@@ -139,15 +156,31 @@ pub(super) fn fee_of(route: &Route, headers: &HeaderMap, body: &[u8]) -> Option<
         .cloned()
 }
 
-/// True if a body in JSON has the service tier `flex`. It is not parsed, so a nested field counts too. That at worst leaves a 429
-/// for the next call to report.
+/// True if a body in JSON has the service tier `flex`. A false alarm at worst leaves a 429 for the next call to report.
 pub(super) fn asks_for_flex(body: &[u8]) -> bool {
-    const KEY: &[u8] = b"\"service_tier\"";
-    let after = |at: usize| {
-        body.get(at + KEY.len()..)?
-            .trim_ascii_start()
-            .strip_prefix(b":")
+    values_at(body, "\"service_tier\"").any(|it| it.starts_with(b"\"flex\""))
+}
+
+/// True if a body in JSON has the provider fetch a file, or run a tool whose results the model reads. A false alarm only reserves
+/// too much.
+pub(super) fn fetches_input(api: Api, body: &[u8]) -> bool {
+    const TYPES: [&str; 5] = ["\"url\"", "\"web_", "\"file_search", "\"code_", "\"mcp"];
+    #[rustfmt::skip]
+    let keys: &[&str] = match api {
+        Api::OpenAi | Api::Azure => &["\"file_url\""],
+        Api::Gemini => &["\"fileUri\"", "\"file_uri\"", "\"urlContext\"", "\"url_context\""],
+        Api::Bedrock => &["\"s3Location\""],
+        Api::Anthropic | Api::Http => &[],
     };
-    let mut values = memmem::find_iter(body, KEY).filter_map(after);
-    values.any(|it| it.trim_ascii_start().starts_with(b"\"flex\""))
+    let fetches = |kind: &[u8]| TYPES.iter().any(|it| kind.starts_with(it.as_bytes()));
+    values_at(body, "\"type\"").any(fetches)
+        || keys.iter().any(|it| values_at(body, it).next().is_some())
+}
+
+/// What follows each member with this `key`, which has its quotes. The body is not parsed, so members at any depth count.
+fn values_at<'a>(body: &'a [u8], key: &'a str) -> impl Iterator<Item = &'a [u8]> {
+    memmem::find_iter(body, key).filter_map(|at| {
+        let after = body.get(at + key.len()..)?.trim_ascii_start();
+        Some(after.strip_prefix(b":")?.trim_ascii_start())
+    })
 }

@@ -355,18 +355,24 @@ impl Prepared {
         self.call_with(self.tokens, call, counts)
     }
 
-    /// Like [`Prepared::call`], with an upper bound that holds even if the request names no maximum, or has long documents.
+    /// Like [`Prepared::call`], with an upper bound that holds even if the request names no maximum, has long documents, makes
+    /// images, or has the provider add to its input.
     pub(crate) fn bounded_call(
         &self,
         call: Call,
         counts: &dyn Fn(&str) -> bool,
-        overdraft: Overdraft,
+        (overdraft, api): (Overdraft, Api),
     ) -> Call {
         let tokens = match self.facts.output.has_maximum() {
             true => self.tokens,
             false => self.tokens.map(|it| it.without_maximum(overdraft)),
         };
-        self.call_with(tokens.map(Tokens::with_documents), call, counts)
+        let images = (self.media.images > 0).then(|| Tokens::of_images(self.media.images));
+        let tokens = tokens.into_iter().chain(images).reduce(Tokens::covering);
+        let unseen = self.facts.state_at.is_some()
+            || self.facts.uses_shared_state
+            || costs::fetches_input(api, self.body.bytes());
+        self.call_with(tokens.map(|it| it.with_documents(unseen)), call, counts)
     }
 
     fn call_with(&self, tokens: Option<Tokens>, call: Call, counts: &dyn Fn(&str) -> bool) -> Call {

@@ -290,6 +290,7 @@ mod tests {
             tenant: parts.map_or(name, |it| it.1).into(),
             priority: String::new(),
             key_name: parts.map(|it| it.0.into()),
+            holder: name.into(),
         }
     }
 
