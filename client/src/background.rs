@@ -434,10 +434,13 @@ async fn send_report(shared: Arc<Shared>, batch: Batch) {
         shared.ignored_names.note_report(&request, answer);
     }
     let now = Instant::now();
+    let may_pass = delivered
+        .as_ref()
+        .is_err_and(|it| it.lacks_token && !shared.is_final(it));
     let mut ungated = lock(&shared.ungated);
     let reported = match delivered.map_err(Failure::into_error) {
         Ok(answer) => ungated.answered(&batch.keys, &Vec::from_iter(answer.statuses())),
-        Err(error) if error.is_retryable() => {
+        Err(error) if error.is_retryable() || may_pass => {
             let shard = shared.shard_of(&batch.target);
             shared.shard_table.delay_reports(shard, named, now);
             ungated.unanswered(&batch.keys, error.may_have_happened(), sent_at, now)

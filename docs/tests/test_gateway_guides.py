@@ -160,7 +160,9 @@ def test_prices_follow_their_table_but_outlast_its_failure_and_keep_the_users_ow
 
         # A policy with only its own prices no longer follows the table, whose names would come before `*`.
         table.body = good
-        (tmp_path / "own.toml").write_text('[[target]]\nname = "llm"\nprovider = "any"\nprices.model."*" = { tokens = "20" }\n')
+        (tmp_path / "own.toml").write_text(
+            '[[target]]\nname = "llm"\nprovider = "any"\nprices.model."*" = { tokens = "20" }\n'
+        )
         with gateway(reader, tmp_path, base, flags) as (_, shell):
             typed(shell, "weir ctl --data weir-data apply -f own.toml --yes")
         with gateway(reader, tmp_path, base, flags) as (_, shell):
@@ -170,7 +172,10 @@ def test_prices_follow_their_table_but_outlast_its_failure_and_keep_the_users_ow
 def test_a_server_without_a_key_beside_paid_providers_uses_no_budget(tmp_path: Path, mock: str) -> None:
     base = free_base_port()
     urls = dict.fromkeys(["https://api.openai.com", "https://api.anthropic.com"], f"http://{mock}")
-    reader, own = Reader.of("docs/guides/gateway.md", base, urls), f"--upstream http://{mock}/own/v1 --key-env none"
+    reader = Reader.of("docs/guides/gateway.md", base, urls)
+    own = f"--upstream http://{mock.replace('127.0.0.1', 'localhost')}/v1 --key-env none"
+    # With a third upstream, the greeting has a line more than the guide's.
+    reader = replace(reader, steps=[replace(reader.steps[0], shown="...\n...openai-2/v1...\n...")])
     with (
         table_of_prices() as table,
         gateway(reader, tmp_path, base, f"{APIS} {own} --api openai --prices {table.url}") as (_, shell),
@@ -182,7 +187,9 @@ def test_a_server_without_a_key_beside_paid_providers_uses_no_budget(tmp_path: P
             typed(shell, f"curl -sf {url} -H \"Authorization: Bearer {key}\" -d '{body}'")
         rows = csv.DictReader(typed(shell, "weir ctl --data weir-data ledger llm --csv").splitlines())
         assert {it["tenant"] for it in rows if float(it["total_usd"])} == {"paid"}
-        assert "the cluster agrees" in typed(shell, "PROVIDER_KEY=a ANTHROPIC_KEY=b weir gateway --config weir-data/gateway.toml --check")
+        assert "the cluster agrees" in typed(
+            shell, "PROVIDER_KEY=a ANTHROPIC_KEY=b weir gateway --config weir-data/gateway.toml --check"
+        )
 
 
 def test_the_guide_to_your_own_model_runs_as_written(tmp_path: Path, mock: str) -> None:

@@ -112,11 +112,6 @@ pub(super) fn may_start_job(path: &str) -> bool {
     starts_job(path) || path.ends_with("/batches") || path.ends_with("/batch/jobs")
 }
 
-/// True for the path of the Decisions API, which has prices of its own.
-pub(super) fn makes_decisions(path: &str) -> bool {
-    path.trim_end_matches('/').ends_with("/decisions")
-}
-
 /// True for an endpoint of OpenAI or Vertex AI that keeps a call in one region, which may cost more. Gemini 2 costs the same
 /// everywhere.
 pub(super) fn is_regional(host: &str, path: &str) -> bool {

@@ -143,7 +143,8 @@ impl Response {
             self.body = None;
         }
         self.starts_job |= self.body.is_some() && endpoint::starts_job(path);
-        let decides = self.body.is_some() && endpoint::makes_decisions(path);
+        // The Decisions API has prices of its own.
+        let decides = self.body.is_some() && path.trim_end_matches('/').ends_with("/decisions");
         self.tier_of_path = decides.then_some(Tier::DECISIONS);
         self
     }

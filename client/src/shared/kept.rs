@@ -17,10 +17,10 @@ use weir_proto::v1::CallOutcome;
 use weir_proto::v1::ReleaseRequest;
 
 impl Shared {
-    /// True if a release would fail again later. A denied one waits for the next token, if one may come.
+    /// True if a release or a report would fail again later. One without a valid token waits for the next, if one may come.
     pub(crate) fn is_final(&self, failure: &Failure) -> bool {
         let follows_token = &self.connections.dialer.follows_token;
-        failure.is_fault() && !(failure.is_denial() && follows_token.load(Ordering::Relaxed))
+        failure.is_fault() && !(failure.lacks_token && follows_token.load(Ordering::Relaxed))
     }
 
     /// Keeps the release of a job, after this `failure` if it was sent. False if the job is not worth keeping, or has no room.
@@ -62,12 +62,6 @@ impl Shared {
             }
         }
         due
-    }
-
-    /// The kept releases that nobody should wait for, since their shard does not answer.
-    pub(crate) fn stalled_releases(&self) -> u64 {
-        let stalled = lock(&self.kept).stalled(|shard| self.shard_table.heard_at(shard));
-        stalled as u64
     }
 
     /// Tries a kept release once, and puts it back if it gets no answer.

@@ -220,7 +220,8 @@ impl Shared {
     /// True if releases, cancels or reports are pending, other than kept releases whose shard does not answer.
     pub(crate) fn has_deliveries(&self) -> bool {
         let has_reports = lock(&self.ungated).len() > 0;
-        has_reports || self.jobs_pending.load(Ordering::Relaxed) > self.stalled_releases()
+        let stalled = lock(&self.kept).stalled(|shard| self.shard_table.heard_at(shard));
+        has_reports || self.jobs_pending.load(Ordering::Relaxed) > stalled as u64
     }
 
     /// Waits until nothing is pending, or until `until`.

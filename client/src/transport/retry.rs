@@ -164,6 +164,7 @@ mod tests {
             message: Cow::Borrowed(""),
             may_have_happened: true,
             retry_in,
+            lacks_token: false,
         }
     }
 

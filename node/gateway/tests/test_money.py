@@ -110,10 +110,22 @@ def test_no_spare_capacity_for_one_tenants_flex_calls_slows_no_other(rig: Rig) -
 
 
 def test_each_key_of_a_team_has_its_own_cap(rig: Rig) -> None:
-    use_target(rig, BUDGET + '{ name = "member", each = "gateway_key", dimension = "requests", kind = "fixed", per = "month", cap = 1, queue_max = 0 },')
+    window = 'dimension = "requests", kind = "fixed", per = "month", cap = 1, queue_max = 0'
+    use_target(rig, BUDGET + f'{{ name = "member", each = "gateway_key", {window} }},')
     ann, bob = (bearer(rig.weir.key(unique(it), "--tenant", rig.tenant)) for it in ("ann", "bob"))
     limits = [rig.send_plain(ask().at(OWN).plus(it)).headers.get("x-weir-limit") for it in (ann, ann, bob, bob)]
     assert limits == [None, "member", None, "member"]
+
+
+def test_two_keys_of_one_tenant_do_not_confirm_its_billing_error(rig: Rig) -> None:
+    use_target(rig, BUDGET.replace('"tenant"', '"gateway_key"'))
+    call, other = ask().at(OWN).plus({"x-weir-wait-ms": "5000"}), {"x-weir-tenant": "t-other"}
+    rig.served(call.plus(other))
+    for name in ("ann", "bob"):
+        key = bearer(rig.weir.key(unique(name), "--tenant", rig.tenant))
+        rig.mock.script(Reply([dumps({"error": {"message": "No"}})], 402, JSON))
+        assert rig.send_plain(call.plus(key)).status == 429
+    rig.served(call.plus(other))
 
 
 def asking(*blocks: object, **fields: object) -> Request:
@@ -126,6 +138,7 @@ DEARER_THAN_THEY_LOOK = {
     "file by its URL": asking({"type": "input_file", "file_url": "https://files.test/a.pdf"}),
     "source by its URL": asking({"type": "document", "source": {"type": "url", "url": "https://files.test/a.pdf"}}),
     "search": asking(tools=[{"type": "web_search"}]),
+    "escaped search": Request(OWN, asking(tools=[{"type": "web_search"}]).body.replace(b"web_", b"\\u0077eb_")),
     "image": Request("/own/v1/images/generations", dumps({"model": "chat", "prompt": "A cat"})),
 }
 
@@ -140,6 +153,12 @@ def test_parallel_calls_overdraw_credit_by_one_call_at_most(rig: Rig, kind: str)
     with ThreadPoolExecutor(4) as callers:
         statuses = callers.map(lambda _: rig.send(call).status, range(4))
     assert sorted(statuses) == ([200, 402, 402, 402] if kind in DEARER_THAN_THEY_LOOK else [200] * 4)
+
+
+def test_what_is_reserved_for_a_search_fits_into_a_typed_limit(rig: Rig) -> None:
+    rate = '{ name = "rate", dimension = "input_tokens", cap = 100_000, per = "60s", estimate = "reserve" },'
+    use_target(rig, CREDIT.replace('"$0"', '"$9", overdraft = true') + rate)
+    rig.served(DEARER_THAN_THEY_LOOK["search"])
 
 
 def sound(head: bytes, size: int) -> Request:

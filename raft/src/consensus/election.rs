@@ -246,7 +246,8 @@ impl Election {
         };
         let step = self.step().max(self.0.latencies.own_election_step());
         // The request for the vote comes before this node's own write.
-        let step = match self.ballot().awaits_request {
+        let awaits_request = self.ballot().awaits_request;
+        let step = match awaits_request {
             true => step.saturating_sub(WRITE_SYNCS * self.sync()),
             false => step,
         };

@@ -20,6 +20,8 @@ pub(crate) struct Failure {
     pub(crate) may_have_happened: bool,
     /// How long the node asks the client to wait.
     pub(crate) retry_in: Option<Duration>,
+    /// True for a fault that another token may mend.
+    pub(crate) lacks_token: bool,
 }
 
 /// Why a try failed.
@@ -80,6 +82,7 @@ impl Failure {
             message: message.into(),
             may_have_happened: false,
             retry_in: None,
+            lacks_token: false,
         }
     }
 

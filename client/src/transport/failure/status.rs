@@ -40,10 +40,9 @@ impl Failure {
         }
         let (message, retry_in) = (error.message, error.retry_after);
         let silent = |silence, message: String| Failure {
-            cause: Cause::Silent(silence),
-            message: message.into(),
             may_have_happened: error.reason.may_have_happened(),
             retry_in,
+            ..Failure::new(Cause::Silent(silence), message)
         };
         match error.reason {
             Reason::NotLeader | Reason::Stopping => {
@@ -67,9 +66,10 @@ impl Failure {
                 let target = error.resource.map(|it| it.name).unwrap_or_default();
                 Failure::fault(Error::TargetUnknown { target })
             }
-            Reason::Unauthenticated | Reason::Forbidden | Reason::NotOwner => {
-                Failure::fault(Error::Denied { message })
-            }
+            Reason::Unauthenticated | Reason::Forbidden | Reason::NotOwner => Failure {
+                lacks_token: error.reason == Reason::Unauthenticated,
+                ..Failure::fault(Error::Denied { message })
+            },
             Reason::VersionConflict | Reason::IdConflict | Reason::ChangeRefused => {
                 let version = error.version.unwrap_or(0);
                 Failure::fault(Error::Conflict { message, version })
@@ -106,7 +106,8 @@ impl Failure {
             Code::InvalidArgument | Code::NotFound | Code::OutOfRange => {
                 Failure::fault(Error::Invalid { message: message() })
             }
-            Code::ResourceExhausted if ended_connection(status) => {
+            // A node without room for a connection ends it with HTTP/2's `ENHANCE_YOUR_CALM`, which is the status's source.
+            Code::ResourceExhausted if status.source().is_some() => {
                 Failure::sent(Cause::Full, message())
             }
             Code::ResourceExhausted => Failure::overloaded(None),
@@ -126,12 +127,6 @@ impl Failure {
             },
         }
     }
-}
-
-/// True if the status is not an answer, but tells why the connection ended. A node without room for a
-/// connection ends it with HTTP/2's `ENHANCE_YOUR_CALM`.
-fn ended_connection(status: &Status) -> bool {
-    status.source().is_some()
 }
 
 fn has_timed_out(status: &Status) -> bool {

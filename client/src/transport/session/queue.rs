@@ -238,7 +238,9 @@ impl OperationQueue {
                     break;
                 }
                 operations += 1;
-                frame.push(call.sequence, micros_left(until, now.instant()), operation);
+                // Zero would mean no timeout.
+                let left_us = micros(until.saturating_duration_since(now.instant())).max(1);
+                frame.push(call.sequence, left_us, operation);
                 let handed_at = now;
                 self.in_flight.push_back(InFlight { call, handed_at });
             }
@@ -365,11 +367,6 @@ fn without_error(other: Option<Box<session_answer::Answer>>) -> Result<Answer, F
         return Err(Failure::of_session(error));
     }
     Ok(Answer::Other(Some(other)))
-}
-
-/// The microseconds until `until`, but at least 1, since zero would mean no timeout.
-fn micros_left(until: Instant, now: Instant) -> u64 {
-    micros(until.saturating_duration_since(now)).max(1)
 }
 
 #[cfg(test)]

@@ -7,8 +7,8 @@
 use crate::config::{Api, PolicyUpstreams, Route};
 use crate::keys::Identity;
 use crate::limits::{
-    LONG_OUTPUT_TOKENS, MODEL_OUTPUT_TOKENS_MAX, POLICY_READ_AGAIN_AFTER, POLICY_READ_EVERY,
-    POLICY_READ_WITHIN,
+    DOCUMENT_TOKENS_MAX, LONG_OUTPUT_TOKENS, MODEL_OUTPUT_TOKENS_MAX, POLICY_READ_AGAIN_AFTER,
+    POLICY_READ_EVERY, POLICY_READ_WITHIN,
 };
 use crate::request::Overdraft;
 use crate::shared::lock;
@@ -189,7 +189,17 @@ fn overdraft_of(policy: &wire::Policy, is_sum_priced: bool) -> Option<Overdraft>
         true => MODEL_OUTPUT_TOKENS_MAX,
         false => LONG_OUTPUT_TOKENS,
     };
+    // A reservation above a limit's cap would refuse the call. Half of the cap is left for the request's own tokens.
+    let plain = policy.limits.iter().map(|it| (&it.dimension, it.cap));
+    let scoped = policy
+        .scoped_limits
+        .iter()
+        .filter(|it| !it.overdraft && it.cap > 0);
+    let caps = plain.chain(scoped.map(|it| (&it.dimension, it.cap)));
+    let of_input = caps
+        .filter(|it| [DimensionName::TOKENS, DimensionName::INPUT_TOKENS].contains(&it.0.as_str()));
     Some(Overdraft {
+        unseen_max: of_input.fold(DOCUMENT_TOKENS_MAX, |most, it| most.min(it.1 / 2)),
         output_max: limits.clone().map(output_of).max()?,
         is_in_sum: is_sum_priced || limits.any(|it| it.dimension == DimensionName::TOKENS),
     })

@@ -19,6 +19,8 @@ type Costs = [(&'static str, u64, u64); 3];
 pub(crate) struct Overdraft {
     /// The tokens that an answer may have if its request names no maximum.
     pub(crate) output_max: u64,
+    /// The tokens that a provider may add to a call's input.
+    pub(crate) unseen_max: u64,
     /// True if the limit counts the sum of all tokens, by its dimension or by a price.
     pub(crate) is_in_sum: bool,
 }
@@ -100,13 +102,9 @@ impl Tokens {
         }
     }
 
-    /// The bounds with the tokens of the documents. Input that is `unseen`, since the provider adds it, may fill a context.
-    pub(super) fn with_documents(self, unseen: bool) -> Tokens {
-        let more = if unseen {
-            DOCUMENT_TOKENS_MAX
-        } else {
-            self.documents
-        };
+    /// The bounds with the tokens of the documents, or with so many `unseen` ones that the provider adds if those are more.
+    pub(super) fn with_documents(self, unseen: u64) -> Tokens {
+        let more = self.documents.max(unseen);
         Tokens {
             input_max: self.input_max + more,
             sum_max: self.sum_max + more,
@@ -161,20 +159,33 @@ pub(super) fn asks_for_flex(body: &[u8]) -> bool {
     values_at(body, "\"service_tier\"").any(|it| it.starts_with(b"\"flex\""))
 }
 
-/// True if a body in JSON has the provider fetch a file, or run a tool whose results the model reads. A false alarm only reserves
-/// too much.
+/// True if a body in JSON may have the provider fetch a file, or run a tool whose results the model reads. A false alarm only
+/// reserves more.
 pub(super) fn fetches_input(api: Api, body: &[u8]) -> bool {
-    const TYPES: [&str; 5] = ["\"url\"", "\"web_", "\"file_search", "\"code_", "\"mcp"];
+    const TYPES: [&str; 6] = [
+        "\"url\"",
+        "\"web_",
+        "\"file_search",
+        "\"code_",
+        "\"mcp",
+        "\"image_generation",
+    ];
     #[rustfmt::skip]
     let keys: &[&str] = match api {
-        Api::OpenAi | Api::Azure => &["\"file_url\""],
-        Api::Gemini => &["\"fileUri\"", "\"file_uri\"", "\"urlContext\"", "\"url_context\""],
+        Api::OpenAi | Api::Azure => &["\"file_url\"", "\"web_search_options\""],
+        Api::Gemini => &[
+            "\"fileUri\"", "\"file_uri\"", "\"urlContext\"", "\"url_context\"", "\"codeExecution\"", "\"code_execution\"",
+            "\"fileSearch\"", "\"file_search\"",
+        ],
         Api::Bedrock => &["\"s3Location\""],
         Api::Anthropic | Api::Http => &[],
     };
     let fetches = |kind: &[u8]| TYPES.iter().any(|it| kind.starts_with(it.as_bytes()));
+    // No encoder escapes a letter, so whoever does may be hiding one of these words.
+    let is_letter = |at: usize| matches!(body.get(at + "\\u00".len()), Some(b'4'..=b'7'));
     values_at(body, "\"type\"").any(fetches)
         || keys.iter().any(|it| values_at(body, it).next().is_some())
+        || memmem::find_iter(body, "\\u00").any(is_letter)
 }
 
 /// What follows each member with this `key`, which has its quotes. The body is not parsed, so members at any depth count.

@@ -372,6 +372,7 @@ impl Prepared {
         let unseen = self.facts.state_at.is_some()
             || self.facts.uses_shared_state
             || costs::fetches_input(api, self.body.bytes());
+        let unseen = u64::from(unseen) * overdraft.unseen_max;
         self.call_with(tokens.map(|it| it.with_documents(unseen)), call, counts)
     }
 

@@ -118,18 +118,28 @@ impl PriceList {
     /// fallbacks displace nothing, and a name stays if an alias of the `own` list needs it.
     #[must_use]
     pub fn beneath(self, own: &PriceList) -> PriceList {
-        self.displaced_by(own, |name, it| {
-            name != LabelValue::OTHERS && !is_fallback(name, it)
+        self.displaced_by(own, |_, _| true)
+    }
+
+    /// Like [`PriceList::beneath`], but only names displace, and only those of their dated forms that this list does not price
+    /// differently. Providers put these into their answers.
+    pub(super) fn beneath_names(self, own: &PriceList) -> PriceList {
+        let table = self.clone();
+        let plain = |name: &str| table.entry(name).map(|it| &it.plain);
+        self.displaced_by(own, |name, dated| {
+            !name.ends_with('*') && plain(name).is_none_or(|it| Some(it) == plain(dated))
         })
     }
 
-    /// Like [`PriceList::beneath`], but only names displace, namely their dated forms, which providers put into their answers.
-    pub(super) fn beneath_names(self, own: &PriceList) -> PriceList {
-        self.displaced_by(own, |name, _| !name.ends_with('*'))
-    }
-
-    fn displaced_by(mut self, own: &PriceList, displaces: fn(&str, &Priced) -> bool) -> PriceList {
-        let patterns = own.names().filter(|(name, it)| displaces(name, it));
+    /// `displaces` gets a name of the `own` list, and one of this list that it matches.
+    fn displaced_by(
+        mut self,
+        own: &PriceList,
+        displaces: impl Fn(&str, &str) -> bool,
+    ) -> PriceList {
+        let patterns = own
+            .names()
+            .filter(|(name, it)| *name != LabelValue::OTHERS && !is_fallback(name, it));
         let patterns = Vec::from_iter(patterns.filter_map(|it| LabelValue::new(it.0).ok()));
         let chains = own.0.keys().flat_map(|alias| {
             std::iter::successors(own.step(alias), |it| self.step(it)).take(CHAIN_MAX)
@@ -138,7 +148,9 @@ impl PriceList {
         let is_displaced = |name: &String| {
             !own.0.contains_key(name)
                 && !needed.contains(name)
-                && patterns.iter().any(|it| it.matches(name))
+                && patterns
+                    .iter()
+                    .any(|it| it.matches(name) && displaces(it.as_str(), name))
         };
         self.0.retain(|name, priced| {
             !is_displaced(name) && !matches!(priced, Priced::Alias(other) if is_displaced(other))
@@ -284,9 +296,14 @@ mod tests {
             .insert("mine".into(), Priced::Alias("gpt-4o-2024-05-13".into()));
         assert_eq!(names(own), "gpt-4o gpt-4o-2024-05-13 mine");
         assert_eq!(names(list(&["'gpt-*' = { input = 3 }"])), "gpt-*");
-        let imported = |own| list(&[model, dated]).beneath_names(&list(&[own])).0.len();
-        assert_eq!(imported("gpt-4o = { input = 3 }"), 1);
-        assert_eq!(imported("'gpt-*' = { input = 3 }"), 3);
+        let table = list(&[model, dated, "gpt-4o-2024-08-06 = { input = 1 }"]);
+        let imported =
+            |own| Vec::from_iter(table.clone().beneath_names(&list(&[own])).0.into_keys());
+        assert_eq!(
+            imported("gpt-4o = { input = 3 }"),
+            ["gpt-4o", "gpt-4o-2024-05-13"]
+        );
+        assert_eq!(imported("'gpt-*' = { input = 3 }").len(), 4);
         let stale = list(&["'gpt-*' = { input = 3, estimated = true }"]);
         assert_eq!(names(stale), "gpt-* gpt-4o gpt-4o-2024-05-13");
     }

@@ -13,10 +13,18 @@ use weir_proto::v1::{RoutesRequest, RoutesResponse};
 /// How long a server may take to name its cluster. A silent one delays a command by that much, and is no stranger.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
-/// The `servers` outside the cluster that has most of them, or else most members. The `client` only lends its credentials.
-pub(crate) async fn among(client: &Client, servers: &[String]) -> Vec<String> {
+/// Listed servers that are not all of one cluster.
+pub(crate) struct Mixture {
+    /// Those outside the cluster that has most of them, or else most members. None if no cluster has.
+    pub(crate) strangers: Vec<String>,
+    /// What is wrong, and the remedy.
+    pub(crate) message: String,
+}
+
+/// `None` if all `servers` that answer are of one cluster. The `client` only lends its credentials.
+pub(crate) async fn among(client: &Client, servers: &[String]) -> Option<Mixture> {
     if servers.len() < 2 {
-        return Vec::new();
+        return None;
     }
     let asks = (servers.iter()).map(|it| timeout(ANSWER_WITHIN, routes_at(client, it)));
     let answers = servers.iter().zip(join_all(asks).await);
@@ -25,19 +33,23 @@ pub(crate) async fn among(client: &Client, servers: &[String]) -> Vec<String> {
         let alike = answers.iter().filter(|it| it.1.cluster_id == of.cluster_id);
         (alike.count(), of.nodes.len())
     };
-    // Of equal ones, that of the first server wins.
-    let ours = answers.iter().rev().max_by_key(|it| size(&it.1));
-    let is_stranger = |of: &RoutesResponse| ours.is_some_and(|it| it.1.cluster_id != of.cluster_id);
-    let strangers = answers.iter().filter(|it| is_stranger(&it.1));
-    strangers.map(|it| it.0.clone()).collect()
-}
-
-/// What is wrong with a stranger, and the remedy.
-pub(crate) fn explain(server: &str) -> String {
-    format!(
-        "{server} belongs to another cluster than the other servers; leave it out, or if it should be a member, start it again \
-         with an empty data directory and --join"
-    )
+    let (member, largest) = answers.iter().max_by_key(|it| size(&it.1))?;
+    let others = Vec::from_iter(
+        answers
+            .iter()
+            .filter(|it| it.1.cluster_id != largest.cluster_id),
+    );
+    let message = format!(
+        "{} belongs to another cluster than {member}; list only the nodes of one. A node that begins without --join founds its own",
+        others.first()?.0
+    );
+    let is_clear = others.iter().all(|it| size(&it.1) < size(largest));
+    let strangers = others
+        .iter()
+        .filter(|_| is_clear)
+        .map(|it| it.0.clone())
+        .collect();
+    Some(Mixture { strangers, message })
 }
 
 async fn routes_at(client: &Client, server: &str) -> Option<RoutesResponse> {

@@ -55,8 +55,8 @@ struct Room {
 #[derive(Default)]
 struct OfTarget {
     users: Latest<()>,
-    /// The spent quotas and billing errors that tenants have met.
-    billing: Latest<(Account, Trouble), TenantName>,
+    /// The spent quotas and billing errors that keys have met, each with its call's tenant.
+    billing: Latest<((Account, Trouble), TenantName), TenantName>,
     /// Each claim is the end of its wait; `None` if it has none.
     troubles: Table<(Account, Trouble), Option<Instant>>,
     readings: Table<Limit, Reading>,
@@ -229,11 +229,11 @@ impl Claims {
             return release::shorten_wait(release, UNCONFIRMED_WAIT_MAX_US);
         };
         let claim = subject.of_trouble(refused.trouble);
-        // A key must not confirm its own error in the name of a second tenant.
+        // A key must not confirm its own error in the name of a second tenant, nor a tenant its own with a second key.
         let party = subject.key.as_ref().unwrap_or(tenant);
-        let is_confirmed =
-            (billing.of_others(party, now, CLAIM_CONFIRMS_FOR)).any(|it| *it == claim);
-        billing.put(party, now, claim);
+        let is_confirmed = (billing.of_others(party, now, CLAIM_CONFIRMS_FOR))
+            .any(|it| it.0 == claim && it.1 != *tenant);
+        billing.put(party, now, (claim, tenant.clone()));
         match (is_confirmed, subject.has_neighbours) {
             (true, _) => {}
             (false, true) => release::withhold_refusal(release),

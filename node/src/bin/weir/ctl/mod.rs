@@ -290,13 +290,13 @@ pub(crate) async fn run(mut args: CtlArgs) -> Exit {
         Err(error) => return failed(&error),
     };
     // Other commands would show this mistake by themselves, and are not slowed for it.
-    if matches!(args.command, Command::Status | Command::Backup { .. }) {
-        for stranger in strangers::among(&client, &servers).await {
-            if matches!(args.command, Command::Backup { .. }) {
-                return failed(&CtlError::Usage(strangers::explain(&stranger)));
-            }
-            eprintln!("warning: {}", strangers::explain(&stranger));
+    if matches!(args.command, Command::Status | Command::Backup { .. })
+        && let Some(mixture) = strangers::among(&client, &servers).await
+    {
+        if matches!(args.command, Command::Backup { .. }) {
+            return failed(&CtlError::Usage(mixture.message));
         }
+        eprintln!("warning: {}", mixture.message);
     }
     let references = args.command.references();
     let answered = answer(client.clone(), args).await;

@@ -58,11 +58,11 @@ pub(super) fn check_certificate(config: &Config) -> Result<(), Failure> {
 /// The configuration without the servers of other clusters.
 pub(super) async fn without_strangers(mut config: Config) -> Config {
     // Whoever needs a client says why there is none.
-    if let Ok(client) = client_of(&config) {
-        for stranger in strangers::among(&client, &config.cluster.servers).await {
-            eprintln!("warning: not used: {}", strangers::explain(&stranger));
-            config.cluster.servers.retain(|it| *it != stranger);
-        }
+    if let Ok(client) = client_of(&config)
+        && let Some(mixture) = strangers::among(&client, &config.cluster.servers).await
+    {
+        eprintln!("warning: {}", mixture.message);
+        (config.cluster.servers).retain(|it| !mixture.strangers.contains(it));
     }
     config
 }

@@ -20,7 +20,7 @@ use weir_admission::lean::LeanSort as _;
 use weir_client::{Client, Error};
 use weir_gateway::config::{Api, Config, Route};
 use weir_policy::prices::{Options, PriceList, Table, is_maker};
-use weir_policy::{Budget, priced_label, set_upstream_prices};
+use weir_policy::{Budget, priced_label, set_upstream_prices, upstream_prices};
 use weir_proto::convert::policy::read_unchecked;
 use weir_proto::v1 as wire;
 use weir_provider::Profiles;
@@ -158,14 +158,22 @@ fn providers_of(gateway: &Config) -> Vec<Vec<String>> {
 
 /// Gives the upstreams without a key, among others that have one, a price of nothing. Their models are probably the user's own,
 /// and would be billed at a high guess. The bills are marked, since such an upstream may be a paid provider's proxy.
-fn spare_own_servers(gateway: &Config, target: &str, policy: &mut wire::Policy) {
+///
+/// An upstream's prices come before the target's, so none gets these if the user `has_typed` any. One that gets a key loses them.
+fn spare_own_servers(gateway: &Config, target: &str, policy: &mut wire::Policy, has_typed: bool) {
     let routes = routes_with_models(gateway).filter(|it| it.target == target);
     let sole = routes
         .filter(|it| it.upstreams.len() == 1)
         .flat_map(|it| &it.upstreams);
     let sole = Vec::from_iter(sole);
+    for entry in &mut policy.upstreams {
+        let has_key = sole.iter().any(|it| it.name == entry.name && it.has_key());
+        if has_key && PriceList::of(&upstream_prices(entry)) == PriceList::free_by_guess() {
+            set_upstream_prices(entry, wire::Policy::default());
+        }
+    }
     let has = |is_keyed| sole.iter().any(|it| it.has_key() == is_keyed);
-    if !(has(true) && has(false) && policy.provider.is_some()) {
+    if has_typed || !(has(true) && has(false) && policy.provider.is_some()) {
         return;
     }
     // A policy that lists some of a gateway's upstreams has to list all.
@@ -226,7 +234,7 @@ pub(super) async fn put(
                     .clone()
                     .beneath(&own)
                     .put(LabelName::MODEL, &mut policy);
-                spare_own_servers(gateway, name, &mut policy);
+                spare_own_servers(gateway, name, &mut policy, own != none);
             }
             (None, _) => {}
         }
