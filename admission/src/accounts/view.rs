@@ -186,6 +186,8 @@ impl Accounts {
             added: balance.gauge.added,
             is_credit: limit.is_credit(),
             is_restored,
+            reserved: (limit.each.as_ref())
+                .map_or(0, |_| balance.used().saturating_sub(balance.certain())),
             held: None,
         })
     }

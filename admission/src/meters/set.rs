@@ -292,6 +292,7 @@ impl MeterSet {
                     added: 0,
                     is_credit: false,
                     is_restored: false,
+                    reserved: 0,
                     held: None,
                 }
             })

@@ -112,6 +112,8 @@ pub struct LimitLeft {
     pub is_credit: bool,
     /// True if nothing remains because the cluster was restored from a backup.
     pub is_restored: bool,
+    /// The part of `used` that running calls only reserve. It is 0 except in a fixed window of a tenant's own.
+    pub reserved: u64,
     /// The part of `used` that is only held. Only [`State::quota_with_held`](crate::State::quota_with_held) looks for it.
     pub held: Option<HeldUse>,
 }

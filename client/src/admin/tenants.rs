@@ -310,6 +310,8 @@ pub struct LimitLeft {
     pub is_credit: bool,
     /// True if nothing remains because the cluster was restored from a backup.
     pub is_restored: bool,
+    /// The part of `used` that running calls only reserve. It is 0 except in a fixed window of a tenant's own.
+    pub reserved: u64,
     /// The part of `used` that is only held. `None` if there is none, in a shared limit, and in lists of tenants or members.
     pub held: Option<HeldUse>,
 }
@@ -378,6 +380,7 @@ pub(super) fn limit_left(limit: wire::LimitLeft) -> LimitLeft {
         added: limit.added,
         is_credit: limit.credit,
         is_restored: limit.restored,
+        reserved: limit.reserved,
         held: limit.held.map(|it| HeldUse {
             units: it.units,
             returns_in: Duration::from_micros(it.returns_in_us),

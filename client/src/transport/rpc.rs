@@ -175,7 +175,7 @@ pub(crate) fn too_old(status: Status) -> Status {
     if status.code() != Code::Unimplemented {
         return status;
     }
-    let message = "a node's program is too old for this; upgrade every node first";
+    let message = "a node's program is too old for this; upgrade every node first. Or an address is not a client port";
     WireError::new(Reason::RulesTooOld, message).to_status()
 }
 

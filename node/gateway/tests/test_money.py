@@ -7,7 +7,7 @@ from urllib.parse import quote
 import pytest
 
 from answers import INPUT_PRICE, JSON, OUTPUT_PRICE, Reply, dumps
-from caller import PATIENCE_S, Request, ask, bearer, refused
+from caller import PATIENCE_S, Request, ask, bearer, get, refused
 from rig import Rig, gateway, routes, target, unique
 from servers import eventually
 
@@ -115,6 +115,19 @@ def test_each_key_of_a_team_has_its_own_cap(rig: Rig) -> None:
     ann, bob = (bearer(rig.weir.key(unique(it), "--tenant", rig.tenant)) for it in ("ann", "bob"))
     limits = [rig.send_plain(ask().at(OWN).plus(it)).headers.get("x-weir-limit") for it in (ann, ann, bob, bob)]
     assert limits == [None, "member", None, "member"]
+    left = {it["name"]: it["remaining"] for it in rig.send_plain(get("/weir/quota").plus(ann)).json()["limits"]}
+    assert left["member"] == 0 < left["budget"]
+
+
+def test_what_a_running_call_reserves_is_not_shown_as_spent(rig: Rig) -> None:
+    use_target(rig, CREDIT.replace('"$0"', '"$0.01", overdraft = true'))
+    _, exchange = rig.hold(Request(OWN, dumps({"model": "chat", "messages": []})))
+    [credit] = (it for it in rig.served(get("/weir/quota")).json()["limits"] if it["name"] == "credit")
+    told = rig.weir.text_of("quota", credit["target"], "--tenant", rig.tenant)
+    exchange.finish()
+    assert credit["used"] > credit["cap"] > credit["used"] - credit["reserved"]
+    assert "Running calls reserve" in credit["summary"]
+    assert "has a balance of" in told
 
 
 def test_two_keys_of_one_tenant_do_not_confirm_its_billing_error(rig: Rig) -> None:

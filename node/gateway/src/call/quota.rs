@@ -25,7 +25,7 @@ use weir_proto::money;
 /// Where a key's holder asks.
 pub(super) const PATH: &str = "/weir/quota";
 
-/// A tenant's own limits at one target.
+/// The own limits of a tenant and of its key at one target.
 type Read = Result<Arc<[LimitLeft]>, Refusal>;
 type ByKeyTargetAndTenant = BTreeMap<[String; 3], (Instant, Arc<OnceCell<Read>>)>;
 
@@ -57,14 +57,21 @@ async fn read(shared: &Shared, asker: &CallerKey, (target, tenant): (&str, &str)
     };
     let ask = || async {
         sleep_until(begins_at).await;
-        let quota = shared.client.quota(QuotaQuery::new(target, tenant)).await;
+        let query = QuotaQuery::new(target, tenant).label(LabelName::GATEWAY_KEY, &*asker.name);
+        let quota = shared.client.quota(query).await;
         let limits = quota
             .map_err(|error| Refusal::of_client(&error, target))?
             .limits
             .into_iter();
         // What is left of a shared limit would tell what the other tenants use.
         Ok(limits
-            .filter(|it| it.enforce && it.each.as_deref() == Some(LabelName::TENANT))
+            .filter(|it| {
+                it.enforce
+                    && matches!(
+                        it.each.as_deref(),
+                        Some(LabelName::TENANT | LabelName::GATEWAY_KEY)
+                    )
+            })
             .collect())
     };
     cell.get_or_init(ask).await.clone()
@@ -111,6 +118,7 @@ pub(super) async fn answer(
 fn as_json(target: &str, limit: &LimitLeft) -> Value {
     json!({
         "target": target, "name": limit.name, "dimension": limit.dimension, "cap": limit.cap, "used": limit.used,
+        "reserved": limit.reserved,
         "remaining": limit.remaining, "resets_in_s": limit.resets_in.map(|it| it.as_secs()), "summary": summary(limit),
     })
 }
@@ -155,11 +163,14 @@ fn summary(limit: &LimitLeft) -> String {
         None if limit.is_credit => " A top-up adds to it.".to_owned(),
         Some(_) | None => String::new(),
     };
+    let reserved = (limit.reserved > 0)
+        .then(|| format!(" Running calls reserve {} more.", amount(limit.reserved)));
     format!(
-        "{} of {} is used{}.{next}",
-        amount(limit.used),
+        "{} of {} is used{}.{}{next}",
+        amount(limit.used.saturating_sub(limit.reserved)),
         amount(limit.cap),
-        held.unwrap_or_default()
+        held.unwrap_or_default(),
+        reserved.unwrap_or_default()
     )
 }
 

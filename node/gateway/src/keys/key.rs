@@ -16,7 +16,7 @@ pub(crate) struct CallerKey {
     /// Empty for a caller that is let in because access control is off.
     pub(crate) id: String,
     /// Its principal's.
-    name: Arc<str>,
+    pub(crate) name: Arc<str>,
     /// The tenant of calls that name none.
     pub(crate) tenant: Arc<str>,
     /// The patterns of further tenants that calls may name.

@@ -47,6 +47,7 @@ pub(super) fn limits_left(limits: &[LimitLeft]) -> Value {
             "credit": limit.is_credit,
             "balance": balance.filter(|_| limit.is_credit),
             "restored": limit.is_restored,
+            "reserved": limit.reserved,
             "held": held,
         })
     }))

@@ -80,6 +80,7 @@ pub fn write_left(limit: &LimitLeft) -> v1::LimitLeft {
         added: limit.added,
         credit: limit.is_credit,
         restored: limit.is_restored,
+        reserved: limit.reserved,
         held: limit.held.map(|it| v1::HeldUse {
             units: it.units,
             returns_in_us: it.returns_in,

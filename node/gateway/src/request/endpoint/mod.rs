@@ -175,7 +175,9 @@ impl Endpoint {
             Some(PathClass::State(kind)) => route.why_out_of_reach(kind),
             Some(_) | None => "has no id of your tenant",
         };
-        Err(Refusal::forbidden(format!("the path {why}")))
+        Err(Refusal::forbidden(format!(
+            "the path {why}. With the path in the route's `allow`, and `*` for the id, every tenant could use any id"
+        )))
     }
 
     /// True if the API's description says that the path costs nothing unless it names a model.

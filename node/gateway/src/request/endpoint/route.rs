@@ -135,6 +135,10 @@ fn not_allowed(route: &Route, method: &Method, rest: &[&str]) -> Refusal {
         _ if route.api == Api::Gemini && defaults::project_end(rest) > 0 => {
             "end the `url` of each upstream with its project and location, or "
         }
+        // Google takes its key in another header there.
+        _ if route.api == Api::Gemini && rest.contains(&"openai") => {
+            "add an upstream whose URL ends in /v1beta/openai, with a route for the API openai, or "
+        }
         Some(_) | None => "",
     };
     let prefix = if route.prefix.is_empty() {

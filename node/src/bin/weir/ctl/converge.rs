@@ -49,8 +49,14 @@ pub(super) async fn until(
     is_done: impl Fn(&Membership) -> bool,
 ) -> Result<Membership, CtlError> {
     let (begun, mut shown) = (Instant::now(), String::new());
+    let drained = if is_done(&now) {
+        String::new()
+    } else {
+        drained(client).await
+    };
     while !is_done(&now) {
-        let progress = show::progress(&now) + &without_leader(&now) + &handing_over(&now);
+        let progress =
+            show::progress(&now) + &without_leader(&now) + &handing_over(&now) + &drained;
         if begun.elapsed() >= timeout {
             return Err(CtlError::Refused(format!(
                 "not complete in time: {progress}. The cluster goes on; see `weir ctl placement`"
@@ -71,6 +77,19 @@ pub(super) async fn until(
         }
     }
     Ok(now)
+}
+
+/// Names the drained nodes, if the status tells of any. A leader that has to leave waits for one that may take over.
+async fn drained(client: &Client) -> String {
+    let nodes = client.status().await.map(|it| it.nodes).unwrap_or_default();
+    let nodes = Vec::from_iter(nodes.iter().filter(|it| it.drained).map(|it| it.node_id));
+    match nodes.is_empty() {
+        true => String::new(),
+        false => format!(
+            "; {} cannot lead until `weir ctl undrain`",
+            named("node", &nodes)
+        ),
+    }
 }
 
 /// The number of groups, the catalog among them, of which no leader is known.

@@ -53,6 +53,14 @@ fn balance(terms: &Terms, limit: &LimitLeft) -> Option<String> {
         _ if is_suspended(terms, limit) => {
             Some("suspends the tenant by its own cap of 0, whatever was added".into())
         }
+        _ if limit.is_credit && limit.reserved > 0 => Some(format!(
+            "{}, before running calls, which reserve {}",
+            credit(
+                &limit.dimension,
+                limit.balance() + i128::from(limit.reserved)
+            ),
+            amount(&limit.dimension, limit.reserved)
+        )),
         _ if limit.is_credit => Some(credit(&limit.dimension, limit.balance())),
         1.. => Some(format!("has {added} added to its cap until it resets")),
         ..0 => Some(format!("has {added} taken off its cap until it resets")),
