@@ -156,10 +156,17 @@ DEARER_THAN_THEY_LOOK = {
 }
 
 
+# .NET escapes a backtick.
+PLAIN = Request(
+    OWN, asking(tools=[{"function": {"name": "web_search", "description": "`"}}]).body.replace(b"`", b"\\u0060")
+)
+
+
 @pytest.mark.parametrize("kind", [*DEARER_THAN_THEY_LOOK, "plain"])
 def test_parallel_calls_overdraw_credit_by_one_call_at_most(rig: Rig, kind: str) -> None:
-    use_target(rig, CREDIT.replace('"$0"', f'"${15_000 * INPUT_PRICE / 1e12:.6f}", overdraft = true'))
-    call = DEARER_THAN_THEY_LOOK.get(kind) or asking(tools=[{"type": "function", "function": {"name": "web_search"}}])
+    watched = '{ name = "watched", dimension = "tokens", cap = 2000, per = "60s", enforce = false },'
+    use_target(rig, CREDIT.replace('"$0"', f'"${15_000 * INPUT_PRICE / 1e12:.6f}", overdraft = true') + watched)
+    call = DEARER_THAN_THEY_LOOK.get(kind) or PLAIN
     usage = {"prompt_tokens": 20_000 if kind in DEARER_THAN_THEY_LOOK else 20, "completion_tokens": 1}
     answer = dumps({"choices": [{"finish_reason": "stop"}], "usage": usage})
     rig.mock.script(*[Reply([answer[:1], answer[1:]], gap_s=0.5)] * 4)

@@ -189,20 +189,38 @@ fn overdraft_of(policy: &wire::Policy, is_sum_priced: bool) -> Option<Overdraft>
         true => MODEL_OUTPUT_TOKENS_MAX,
         false => LONG_OUTPUT_TOKENS,
     };
-    // A reservation above a limit's cap would refuse the call. Half of the cap is left for the request's own tokens.
-    let plain = policy.limits.iter().map(|it| (&it.dimension, it.cap));
-    let scoped = policy
-        .scoped_limits
-        .iter()
-        .filter(|it| !it.overdraft && it.cap > 0);
-    let caps = plain.chain(scoped.map(|it| (&it.dimension, it.cap)));
-    let of_input = caps
-        .filter(|it| [DimensionName::TOKENS, DimensionName::INPUT_TOKENS].contains(&it.0.as_str()));
     Some(Overdraft {
-        unseen_max: of_input.fold(DOCUMENT_TOKENS_MAX, |most, it| most.min(it.1 / 2)),
+        unseen_max: unseen_max(policy),
         output_max: limits.clone().map(output_of).max()?,
         is_in_sum: is_sum_priced || limits.any(|it| it.dimension == DimensionName::TOKENS),
     })
+}
+
+/// The tokens to reserve for input that a provider adds. Where limits on tokens reserve too, more than a cap would refuse the call.
+/// So it is then at most half of the smallest, which leaves the rest to the request's own tokens.
+fn unseen_max(policy: &wire::Policy) -> u64 {
+    use wire::{Estimate::Reserve, ProviderCounts::Reservation};
+    let is_input = |it: &str| [DimensionName::TOKENS, DimensionName::INPUT_TOKENS].contains(&it);
+    let plain = policy.limits.iter().filter(|it| is_input(&it.dimension));
+    let scoped = (policy.scoped_limits.iter())
+        .filter(|it| is_input(&it.dimension) && it.enforce != Some(false));
+    let is_reserved = policy.estimate() == Reserve
+        || (plain.clone())
+            .any(|it| it.estimate() == Reserve || it.provider_counts() == Reservation)
+        || (scoped.clone()).any(|it| {
+            it.overdraft || it.estimate() == Reserve || it.provider_counts() == Reservation
+        });
+    let refusing = scoped.filter(|it| !it.overdraft);
+    let caps = refusing.flat_map(|it| {
+        it.caps
+            .values()
+            .chain(it.tier_caps.values())
+            .chain([&it.cap])
+    });
+    let caps = caps
+        .chain(plain.map(|it| &it.cap))
+        .filter(|it| is_reserved && **it > 0);
+    caps.fold(DOCUMENT_TOKENS_MAX, |most, cap| most.min(cap / 2))
 }
 
 /// The outline of each route's target.

@@ -182,7 +182,13 @@ pub(super) fn fetches_input(api: Api, body: &[u8]) -> bool {
     };
     let fetches = |kind: &[u8]| TYPES.iter().any(|it| kind.starts_with(it.as_bytes()));
     // No encoder escapes a letter, so whoever does may be hiding one of these words.
-    let is_letter = |at: usize| matches!(body.get(at + "\\u00".len()), Some(b'4'..=b'7'));
+    let is_letter = |at: usize| {
+        let digits = body
+            .get(at + "\\u00".len()..)
+            .and_then(|it| str::from_utf8(it.get(..2)?).ok());
+        let byte = digits.and_then(|it| u8::from_str_radix(it, 16).ok());
+        byte.is_some_and(|it| it.is_ascii_alphabetic() || it == b'_')
+    };
     values_at(body, "\"type\"").any(fetches)
         || keys.iter().any(|it| values_at(body, it).next().is_some())
         || memmem::find_iter(body, "\\u00").any(is_letter)

@@ -108,14 +108,17 @@ pub(in crate::ctl) fn tenants(
     lines(&table)
 }
 
-/// `credit: -$0.20` for credit, and `plan: $41.50/$200.00` for other limits.
+/// `credit: -$0.20` for credit, before running calls, and `plan: $41.50/$200.00` for other limits.
 fn left(terms: &Terms, limit: &LimitLeft) -> String {
     let left = if balances::is_suspended(terms, limit) {
         "suspended".to_owned()
     } else if limit.is_restored {
         "closed by a restore".to_owned()
     } else if limit.is_credit {
-        signed_amount(&limit.dimension, limit.balance())
+        signed_amount(
+            &limit.dimension,
+            limit.balance() + i128::from(limit.reserved),
+        )
     } else {
         let [left, cap] = [limit.remaining, limit.cap].map(|it| amount(&limit.dimension, it));
         format!("{left}/{cap}")
