@@ -115,6 +115,18 @@ pub const USAGE_WITHIN: Duration = Duration::from_secs(2);
 /// How long a stream with a price is read on before that. A caller who leaves earlier has missed much of its answer, and one who has
 /// pressed Stop pays for no more than this.
 pub const READ_ON_FOR: Duration = Duration::from_secs(30);
+/// How long a response in the background is followed for its usage. Deep research, the longest, takes up to an hour.
+pub const JOB_FOLLOWED_FOR: Duration = Duration::from_secs(2 * 3600);
+/// The responses that are followed at once. Each takes a few kilobytes, and a connection during a fetch.
+pub const JOBS_MAX: usize = 10_000;
+/// The least pause before one is fetched again.
+pub const JOB_POLL_PAUSE_MIN: Duration = Duration::from_secs(1);
+/// The pause is its age divided by this. So it is fetched about 150 times at most, and is billed soon after its end.
+pub const JOB_POLL_PAUSE_DIVISOR: u32 = 20;
+/// The time for one such fetch, which asks for no work.
+pub const JOB_POLL_WITHIN: Duration = Duration::from_secs(30);
+/// The longest such response. A report with a few images has some megabytes.
+pub const JOB_ANSWER_BYTES_MAX: usize = 16 << 20;
 /// Bytes of gzip or deflate that are decoded at once. They give a megabyte at most.
 pub const INFLATE_STEP_BYTES: usize = 1024;
 /// Bytes that are decoded from zstd at once.

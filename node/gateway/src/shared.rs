@@ -3,7 +3,7 @@
 use crate::call::{Outlines, Quotas, Room};
 use crate::config::Config;
 use crate::keys::Keys;
-use crate::limits::{CONNECTIONS_PER_LEFT_CALL, SHED_CONNECTIONS_MIN};
+use crate::limits::{CONNECTIONS_PER_LEFT_CALL, JOBS_MAX, SHED_CONNECTIONS_MIN};
 use crate::server::Lag;
 use crate::telemetry::{Metrics, Refusals, Warnings};
 use crate::upstream::{Dial, Evidence, Hangs, Owners, Pool};
@@ -74,6 +74,8 @@ pub(crate) struct Shared {
     pub(crate) inspections: Arc<Semaphore>,
     /// Room for answers that are read on without their callers.
     pub(crate) left_calls: Arc<Semaphore>,
+    /// Room for responses that are followed in the background.
+    pub(crate) jobs: Arc<Semaphore>,
     pub(crate) connections_max: usize,
     pub(crate) metrics: Metrics,
     pub(crate) warnings: Warnings,
@@ -104,6 +106,7 @@ impl Shared {
             room: Arc::default(),
             inspections: Arc::new(Semaphore::new(config.threads.get())),
             left_calls: Arc::new(Semaphore::new(left_calls_max)),
+            jobs: Arc::new(Semaphore::new(JOBS_MAX)),
             connections_max,
             metrics: Metrics::new(),
             warnings: Warnings::default(),

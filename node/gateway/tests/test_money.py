@@ -8,7 +8,7 @@ import pytest
 
 from answers import INPUT_PRICE, JSON, OUTPUT_PRICE, Reply, dumps
 from caller import PATIENCE_S, Request, ask, bearer, get, refused
-from rig import Rig, gateway, routes, target, unique
+from rig import PROVIDER_KEY, Rig, gateway, routes, target, unique
 from servers import eventually
 
 CREDIT = '{ name = "credit", each = "tenant", kind = "fixed", per = "never", cap = "$0", queue_max = 0 },'
@@ -241,6 +241,45 @@ def ledger_after(rig: Rig, call: Request, prices: str, answer: object) -> tuple[
 def test_a_batch_does_not_go_round_a_budget(rig: Rig, limits: str, allow: list[str], status: int) -> None:
     use_target(rig, limits, allow=["POST batches", *allow])
     assert rig.send(Request("/own/v1/batches", dumps({"model": "chat"}))).status == status
+
+
+def in_background(status: str, **more: object) -> Reply:
+    return Reply([dumps({"id": "resp_1", "object": "response", "background": True, "status": status, **more})])
+
+
+DONE = in_background("completed", usage={"input_tokens": 100, "output_tokens": 7000})
+
+
+@pytest.mark.parametrize(
+    ("answers", "is_settled"),
+    [
+        ([DONE], True),
+        ([in_background("queued"), Reply([b"busy"], 503), in_background("in_progress"), DONE], True),
+        ([in_background("queued"), Reply([b"{}"], 404)], False),
+    ],
+)
+def test_a_response_in_the_background_is_billed_for_its_usage(rig: Rig, answers: list[Reply], is_settled: bool) -> None:
+    rig.use_own_gateway(({"prefix": "/own/v1", "allow": ["background"]}, {}))
+    rig.mock.script(*answers)
+    got = rig.served(Request("/own/v1/responses", dumps({"model": "chat", "input": "Hello", "background": True})))
+    assert got.body == answers[0].chunks[0]
+    if is_settled:
+        rig.weir.expect_bill(100 * INPUT_PRICE + 7000 * OUTPUT_PRICE, tenant=rig.tenant)
+    else:
+        rig.gateway.expect_metric("running_calls", 0)
+        assert rig.weir.estimated(rig.tenant) > 0
+    fetches = [(it.method, it.target, it.headers["authorization"]) for it in rig.mock.received[1:]]
+    assert fetches == [("GET", "/own/v1/responses/resp_1", f"Bearer {PROVIDER_KEY}")] * (len(answers) - 1)
+
+
+def test_a_drain_does_not_wait_for_a_response_in_the_background(rig: Rig) -> None:
+    own = rig.use_own_gateway(({"prefix": "/own/v1", "allow": ["background"]}, {}))
+    rig.mock.script(*[in_background("queued")] * 100)
+    rig.served(Request("/own/v1/responses", dumps({"model": "chat", "input": "Hello", "background": True})))
+    rig.mock.exchange(1)
+    own.process.terminate()
+    assert own.process.wait(PATIENCE_S) == 0
+    assert rig.weir.estimated(rig.tenant) > 0
 
 
 def test_credit_is_neither_spent_nor_denied_without_the_cluster(rig: Rig) -> None:

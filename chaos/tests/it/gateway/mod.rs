@@ -35,7 +35,7 @@ const TURNS: u64 = 6;
 /// Each faulty upstream may take its `first_output_timeout` of 2 s, a conversation's own 10 s more, and an election 3 s.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(25);
 /// Seeds that have found a fault.
-const HARD_SEEDS: [u64; 3] = [51_175, 51_327, 52_108];
+const HARD_SEEDS: [u64; 4] = [51_175, 51_327, 52_108, 61_110];
 
 #[derive(Clone, Debug)]
 struct Case {

@@ -308,7 +308,7 @@ async fn with_own_models(
 }
 
 /// Does work on a large body where it delays no other call.
-async fn off_thread<T: Send + 'static>(
+pub(crate) async fn off_thread<T: Send + 'static>(
     worker: &Worker,
     work: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
 ) -> Result<T, Refusal> {

@@ -22,6 +22,8 @@ use weir_client::{Call, Client, Error, wire};
 /// The parts of a policy that an ask depends on. The default stands for a policy that could not be read.
 #[derive(Default)]
 pub(crate) struct Outline {
+    /// True if the cluster has answered no read of the policy, not even with a refusal.
+    pub(super) is_unanswered: bool,
     /// The priority of calls for which neither the caller nor the key names one.
     first_priority: String,
     /// The dimensions that a call may name; `None` if they are unknown.
@@ -68,6 +70,7 @@ impl Outline {
         let has_rate_of_money =
             (policy.limits.iter()).any(|it| it.dimension == DimensionName::MICRO_USD);
         Outline {
+            is_unanswered: false,
             has_budget: has_rate_of_money || budgets.clone().next().is_some(),
             overdraft: overdraft_of(policy, is_sum_priced),
             has_credit: budgets.any(|it| it.calendar() == wire::CalendarUnit::Never),
@@ -121,7 +124,8 @@ impl Outline {
     }
 
     pub(super) fn is_like(&self, other: &Outline) -> bool {
-        self.first_priority == other.first_priority
+        self.is_unanswered == other.is_unanswered
+            && self.first_priority == other.first_priority
             && self.dimensions == other.dimensions
             && self.upstreams == other.upstreams
             && self.is_free == other.is_free
@@ -257,7 +261,7 @@ impl Outlines {
             *asked_at = Instant::now();
         }
         let read = timeout(POLICY_READ_WITHIN, Box::pin(client.get_target(target))).await;
-        self.note(target, read.ok())
+        self.note(target, read.ok().filter(is_answer))
     }
 
     /// The outline from a read that begins no earlier than this call. `None` if the cluster answers none by the `deadline`, or
@@ -281,13 +285,7 @@ impl Outlines {
                     outline: None,
                 };
                 let read = Box::pin(client.get_target(target)).await;
-                if !matches!(
-                    read,
-                    Err(Error::Unavailable { .. }
-                        | Error::Overloaded
-                        | Error::Full { .. }
-                        | Error::DeadlinePassed)
-                ) {
+                if is_answer(&read) {
                     last.outline = Some(self.note(target, Some(read)));
                 }
             }
@@ -297,7 +295,7 @@ impl Outlines {
         timeout_at(until, read).await.ok().flatten()
     }
 
-    /// Takes in the result of a read, which is `None` after a timeout, and returns what is known then.
+    /// Takes in the result of a read, which is `None` without an answer, and returns what is known then.
     fn note(&self, target: &str, read: Option<Result<wire::Target, Error>>) -> Arc<Outline> {
         let mut known = lock(&self.known);
         if let Some(Err(Error::TargetUnknown { .. })) = read {
@@ -305,15 +303,31 @@ impl Outlines {
             known.remove(target);
             return Arc::default();
         }
-        let (outline, _) =
-            (known.entry(target.to_owned())).or_insert_with(|| (Arc::default(), Instant::now()));
-        let policy = read.and_then(|it| it.ok()?.policy);
-        if let Some(new) = policy
-            .map(|it| Outline::of(&it))
-            .filter(|it| !it.is_like(outline))
-        {
+        let unanswered = || Outline {
+            is_unanswered: true,
+            ..Outline::default()
+        };
+        let (outline, _) = (known.entry(target.to_owned()))
+            .or_insert_with(|| (Arc::new(unanswered()), Instant::now()));
+        let new = match read.map(|it| it.ok()?.policy) {
+            Some(Some(policy)) => Some(Outline::of(&policy)),
+            Some(None) => outline.is_unanswered.then(Outline::default),
+            None => None,
+        };
+        if let Some(new) = new.filter(|it| !it.is_like(outline)) {
             *outline = Arc::new(new);
         }
         outline.clone()
     }
+}
+
+/// False for a failure that may pass.
+fn is_answer(read: &Result<wire::Target, Error>) -> bool {
+    !matches!(
+        read,
+        Err(Error::Unavailable { .. }
+            | Error::Overloaded
+            | Error::Full { .. }
+            | Error::DeadlinePassed)
+    )
 }

@@ -273,6 +273,11 @@ impl Admission<'_> {
         }
         loop {
             let refusal = match self.current_grant(ask).await {
+                // Without the policy, a call has no failover and reserves too little. A cluster that grants can also tell that.
+                Ok(guard) if self.outline.is_unanswered && !guard.is_ungated() => {
+                    guard.not_sent_later();
+                    Refusal::malformed("the call was made without the policy of its target")
+                }
                 Err(refusal) if refusal.cause == Cause::Malformed => refusal,
                 admitted => return admitted,
             };
@@ -285,6 +290,9 @@ impl Admission<'_> {
             };
             if outline.is_like(&self.outline) {
                 return Err(refusal);
+            }
+            if outline.has_budget {
+                self.prepared.check_job(self.route)?;
             }
             let begins_anew = ask.avoid.is_empty() && outline.upstreams != self.outline.upstreams;
             self.call = outline.call(target, &self.identity, traceparent);

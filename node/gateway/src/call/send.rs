@@ -6,7 +6,7 @@ use crate::answer::{account_ids, filter_headers, without_account, without_secret
 use crate::config::{Api, Route};
 use crate::limits::{ERROR_BYTES_MAX, ERROR_WITHIN, FIRST_EVENT_WITHIN};
 use crate::refusal::{Cause, Refusal};
-use crate::relay::{Care, Content, Flight, Head, Relay, Sending, Source, Start, Unanswered};
+use crate::relay::{Care, Content, Flight, Head, Job, Relay, Sending, Source, Start, Unanswered};
 use crate::request::Prepared;
 use crate::shared::Worker;
 use crate::telemetry::Failure;
@@ -18,9 +18,9 @@ use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use weir_client::Guard;
 use weir_client::provider::Verdict;
 use weir_client::provider::watched::{Running, Watched};
+use weir_client::{Guard, Handle};
 
 /// What the caller gets if this try is the last, and whether a further one may help. An error has a symptom if it is to count
 /// against its upstream once another has served the call.
@@ -62,14 +62,13 @@ impl Try<'_> {
         if guard.is_ungated() {
             self.worker.shared.metrics.ungated.inc();
         }
-        let flight = Flight::new(
-            self.worker.clone(),
-            self.route.api,
-            self.prepared,
-            self.silence,
-        );
+        let handle = self
+            .prepared
+            .starts_job()
+            .then(|| guard.handle().map(Box::new))
+            .flatten();
         let mut sending = Sending::new(
-            flight,
+            self.flight(),
             if self.sends_heartbeats {
                 Running::with_heartbeats(guard)
             } else {
@@ -96,11 +95,32 @@ impl Try<'_> {
         };
         (self.worker.shared.metrics)
             .observe_upstream(&self.prepared.upstream.name, flight.elapsed());
-        let (head, body) = flight.watch(running, response);
+        let (head, mut body) = flight.watch(running, response);
         if !is_success {
             return Ok(self.refused(head, body).await);
         }
+        if let Some(handle) = handle {
+            Box::pin(self.job(*handle).follow(&head.parts, &mut body)).await;
+        }
         self.succeeded((flight, head, body), elsewhere).await
+    }
+
+    fn job(&self, handle: Handle) -> Job {
+        Job {
+            flight: self.flight(),
+            request: self.prepared.request().map(drop),
+            target: self.route.target.clone(),
+            handle,
+        }
+    }
+
+    fn flight(&self) -> Flight {
+        Flight::new(
+            self.worker.clone(),
+            self.route.api,
+            self.prepared,
+            self.silence,
+        )
     }
 
     fn withdraw(&self, running: Option<Running>, other: Guard) -> Untried {

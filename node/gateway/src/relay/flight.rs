@@ -3,7 +3,7 @@
 //! | the caller leaves | the upstream's connection | the call is billed for |
 //! |---|---|---|
 //! | before its request is written | is not used | nothing |
-//! | a call that is no stream and holds no slot, or any of a route with `read_to_end` | is read to its end | its usage |
+//! | a call that is no stream and holds no slot, any of a route with `read_to_end`, or a priced one in the background | is read to its end | its usage |
 //! | a stream that has a price and holds no slot, unless `read_to_end` is false | is read for up to 30 s | its usage, if it ends by then |
 //! | any other answer after the model has stopped | is read for a moment | its usage |
 //! | anything else | is closed, which stops the model | what has arrived, and the input's upper bound unless that was counted |
@@ -22,7 +22,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::header::TRANSFER_ENCODING;
 use http::response::Parts;
-use http::{Method, Request, Response, Version};
+use http::{HeaderMap, Method, Request, Response, StatusCode, Version};
 use http_body::Body;
 use hyper::body::Incoming;
 use std::future::poll_fn;
@@ -47,9 +47,11 @@ pub(crate) enum ReadOn {
 }
 
 impl ReadOn {
-    pub(crate) fn of(read_to_end: Option<bool>, is_priced: bool) -> ReadOn {
+    /// Closing the connection of a call `in_background` does not stop its model.
+    pub(crate) fn of(read_to_end: Option<bool>, is_priced: bool, in_background: bool) -> ReadOn {
         match read_to_end {
             Some(true) => ReadOn::ToEnd,
+            _ if is_priced && in_background => ReadOn::ToEnd,
             None if is_priced => ReadOn::Briefly,
             Some(false) | None => ReadOn::No,
         }
@@ -73,7 +75,7 @@ pub(crate) struct Flight {
     fee: Option<String>,
     request: Option<SentRequest>,
     /// How long the upstream may be silent.
-    silence: Duration,
+    pub(super) silence: Duration,
     sent_at: Instant,
 }
 
@@ -129,6 +131,16 @@ impl Flight {
         self.sent_at.elapsed()
     }
 
+    /// What reads an answer with this head.
+    pub(super) fn reader(&self, status: StatusCode, headers: &HeaderMap) -> provider::Response {
+        let (method, host) = (self.method.as_str(), self.upstream.url.host());
+        provider::Response::new(method, status.as_u16(), headers, self.elapsed())
+            .at_endpoint(host.unwrap_or_default(), &self.path)
+            .with_answers(self.answers)
+            .with_extra(self.fee.as_deref())
+            .with_request(self.request)
+    }
+
     /// Begins to read an answer for its usage.
     pub(crate) fn watch(
         &self,
@@ -136,14 +148,7 @@ impl Flight {
         response: Response<Incoming>,
     ) -> (Head, Watched<Source>) {
         let (mut parts, body) = response.into_parts();
-        let status = parts.status.as_u16();
-        let (method, host) = (self.method.as_str(), self.upstream.url.host());
-        let read = provider::Response::new(method, status, &parts.headers, self.elapsed());
-        let read = read.at_endpoint(host.unwrap_or_default(), &self.path);
-        let read = read
-            .with_answers(self.answers)
-            .with_extra(self.fee.as_deref())
-            .with_request(self.request);
+        let read = self.reader(parts.status, &parts.headers);
         let coding = parts.headers.get_all(TRANSFER_ENCODING).iter().next_back();
         let is_chunked =
             coding.is_some_and(|it| it.as_bytes().to_ascii_lowercase().ends_with(b"chunked"));

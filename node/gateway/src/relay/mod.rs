@@ -4,12 +4,14 @@
 //! The client's [`Watched`] reads the usage from those, and a [`Relay`] hands them to the `reply`. All this runs within the poll of
 //! the caller's connection: there is no task, queue or copy in between, so a slow reader slows its upstream. The `ending`
 //! of a model's stream shows whether that is whole, and its `first_event` whether it has begun at all. A `void` answer
-//! has nothing in it, and counts as a failure of its upstream. A silent stream gets a `keep_alive`.
+//! has nothing in it, and counts as a failure of its upstream. A silent stream gets a `keep_alive`. A `job` that
+//! goes on after its answer is followed to its end.
 
 mod decode;
 mod ending;
 mod first_event;
 mod flight;
+mod job;
 mod keep_alive;
 mod reply;
 mod source;
@@ -17,6 +19,7 @@ mod void;
 
 pub(crate) use self::first_event::{EarlyError, Start};
 pub(crate) use self::flight::{Flight, Head, ReadOn, Sending, Unanswered};
+pub(crate) use self::job::Job;
 pub(crate) use self::reply::{Content, Reply};
 pub(crate) use self::source::Source;
 

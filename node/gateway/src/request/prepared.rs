@@ -135,7 +135,7 @@ pub fn prepare(
         hides_usage: false,
         answers: facts.output.answers(),
         fee,
-        read_on: ReadOn::of(route.read_to_end, context.is_priced),
+        read_on: ReadOn::of(route.read_to_end, context.is_priced, facts.in_background),
         labels,
         tokens: None,
         media: media::of(&path, &facts, &body),
@@ -330,6 +330,19 @@ impl Prepared {
     pub(crate) fn generates(&self) -> bool {
         self.method == Method::POST
             && !matches!(self.endpoint.work, Work::Invoke | Work::Reads | Work::Other)
+    }
+
+    /// Refuses the call if it starts work that no budget would count.
+    pub(crate) fn check_job(&self, route: &Route) -> Result<(), Refusal> {
+        match endpoint::sends(&self.method) {
+            true => self.endpoint.check_job(route),
+            false => Ok(()),
+        }
+    }
+
+    /// True if the call's usage is wanted, and has to be fetched after its answer.
+    pub(crate) fn starts_job(&self) -> bool {
+        self.facts.in_background && !self.is_stream && self.read_on == ReadOn::ToEnd
     }
 
     /// True if the call asks a model's API for its list of models.

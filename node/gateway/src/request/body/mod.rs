@@ -64,6 +64,8 @@ pub(super) struct Facts {
     /// True if the body sends back reasoning or results that a provider has signed or encrypted, and another may not accept.
     pub(super) is_signed: bool,
     pub(super) is_stream: bool,
+    /// True if the body asks for a response that goes on after its answer.
+    pub(super) in_background: bool,
     pub(super) output: Output,
     pub(super) opening: Opening,
     /// The bytes of the strings that a model certainly reads as text.

@@ -431,11 +431,12 @@ impl<'c> Reader<'c> {
             .as_ref()
             .is_some_and(|it| !it.seals.is_empty());
         self.facts.uses_shared_state |= !is_sealed;
+        self.facts.in_background = true;
         if route.allows_field("background") || (is_sealed && !is_priced) {
             return Ok(());
         }
         Err(Refusal::forbidden(
-            "with `background`, the gateway never learns what the call has used. Leave it out, and stream the answer. Or the \
+            "with `background`, the gateway may never learn what the call has used. Leave it out, and stream the answer. Or the \
              gateway's operator can add \"background\" to the route's `allow`",
         ))
     }
