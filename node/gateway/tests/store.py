@@ -1,4 +1,4 @@
-"""A provider that stores responses, files, containers, threads and interactions, for all callers alike.
+"""A provider that stores responses, files, containers, threads, batches and interactions, for all callers alike.
 
 It notes who has made each thing and who has used it, and repeats whatever a caller has sent wherever real ones do.
 """
@@ -15,7 +15,7 @@ from answers import EVENTS, Reply, answer, dumps, event
 ID = re.compile(r"([a-z0-9]+_\d{6})([0-9a-f]{24})?")
 # The fields whose texts it looks up, unless they are within the caller's own data.
 REFERENCES = {"previous_response_id", "conversation", "file_id", "file_ids", "container", "container_id"}
-REFERENCES |= {"previous_message_id", "previous_interaction_id"}
+REFERENCES |= {"previous_message_id", "previous_interaction_id", "input_file_id"}
 OWN = {"metadata", "parameters", "arguments", "annotations", "diagnostics"}
 PREFIXES = {"conversations": "conv", "files": "file"}
 USAGE = {"input_tokens": 9, "output_tokens": 5, "total_tokens": 14}
@@ -36,8 +36,8 @@ def references(value: Any, key: str = "") -> Iterator[str]:
 
 
 class Store:
-    def __init__(self) -> None:
-        self.caller = ""
+    def __init__(self, port: int) -> None:
+        self.url, self.caller = f"http://127.0.0.1:{port}", ""
         self.things: dict[str, Any] = {}
         self.makers: dict[str, str] = {}
         # Each caller with an id that it has read, continued or removed.
@@ -54,7 +54,8 @@ class Store:
     def __call__(self, method: str, target: str, body: bytes) -> Reply:
         request = json.loads(body) if body.startswith(b"{") else {}
         path = re.sub(r"^/\w+(/v1\w*)?/", "", unquote(target.partition("?")[0])).split("/")
-        named = [*references(request), *(it for it in path[1:2] if ID.search(it))]
+        in_path = path[2:3] if path[0] == "messages" else path[1:2]
+        named = [*references(request), *(it for it in in_path if ID.search(it))]
         self.uses += [(self.caller, it) for it in named if it in self.things]
         if any(it not in self.things for it in named):
             return Reply([dumps({"error": {"message": "Not found."}})], 404)
@@ -67,6 +68,17 @@ class Store:
                 return self.interact(request)
             case "POST", [("conversations" | "files") as kind]:
                 return Reply([dumps(self.make(PREFIXES[kind], input=request.get("items", [])))])
+            case "POST", ["batches"]:
+                results = {"output_file_id": self.make("file")["id"], "input_file_id": request["input_file_id"]}
+                return Reply([dumps(self.make("batch", status="completed", **results))])
+            case "POST", ["messages", "batches"]:
+                batch = self.make("msgbatch", processing_status="ended")
+                batch["results_url"] = f"{self.url}/anthropic/v1/messages/batches/{batch['id']}/results"
+                return Reply([dumps(batch)])
+            case "GET", ["messages", "batches", name, "results"]:
+                return Reply([dumps({"custom_id": "a", "result": {"type": "expired"}}) + b"\n"])
+            case _, ["messages", "batches", name, *_]:
+                return Reply([dumps(self.things[name])])
             case "GET", ["models"]:
                 return Reply([dumps({"data": [{"id": "chat"}], "models": [{"name": "models/chat"}]})])
             case "GET", [("files" | "responses" | "conversations") as kind]:

@@ -26,6 +26,7 @@ from upstream import Mock, serving
 
 OWN_PYTHON = CLIENTS / ".venv/bin/python"
 PYTHONS = {"openai": sys.executable, "anthropic": sys.executable, "google": OWN_PYTHON, "boto3": OWN_PYTHON}
+STARTS_BATCH = {"openai": ["POST batches"], "anthropic": ["POST v1/messages/batches"]}
 
 
 def output_of(*command: object) -> str:
@@ -38,7 +39,7 @@ def output_of(*command: object) -> str:
 @pytest.fixture
 def provider() -> Iterator[Mock]:
     with serving(Mock(free_port())) as it:
-        it.answer = Store()
+        it.answer = Store(it.port)
         yield it
 
 
@@ -49,7 +50,7 @@ def sealing(rig: Rig, provider: Mock, *secret: str, **route: object) -> Gateway:
     rig.service_key = rig.weir.key(unique("plain"), "--tenants", "t-*")
     config = routes(provider.port)
     for table, upstream in zip(config["route"], config["upstream"], strict=True):
-        table |= {"target": "default", **route}
+        table |= {"target": "default", "allow": STARTS_BATCH.get(table["api"], []), **route}
         if table["api"] == "gemini":
             table["prefix"], upstream["url"] = "/gemini", upstream["url"].removesuffix("/v1beta")
     new = gateway(rig.directory / unique("gateway"), rig.weir, config)
@@ -61,7 +62,7 @@ def received(provider: Mock) -> list[object]:
     """The requests of one run, without the random boundaries of their forms."""
     requests: list[object] = [(it.method, it.target, re.sub(rb"--\w{32}", b"", it.body)) for it in provider.received]
     provider.reset()
-    provider.answer = Store()
+    provider.answer = Store(provider.port)
     return requests
 
 
@@ -72,6 +73,8 @@ def test_an_sdk_gets_what_it_gets_from_the_provider(rig: Rig, provider: Mock, sd
     straight, sent = output_of(*program, f"http://127.0.0.1:{provider.port}", key), received(provider)
     through = output_of(*program, f"http://127.0.0.1:{port}", key)
     assert through != straight
+    # A link to the provider has become a path at the gateway.
+    straight = straight.replace(f"http://127.0.0.1:{provider.port}/anthropic", "")
     assert ID.sub(r"\1", through).splitlines() == straight.splitlines()
     assert received(provider) == sent
 
@@ -103,12 +106,14 @@ def uses_of(it: str) -> list[Request]:
     fields += [{"request_id": it}]
     of_claude: list[Table] = [{"container": it}, {"container": {"id": it}}, {"messages": [file]}]
     of_claude += [{"thread": {"previous_message_id": it}}, {"thread": {}, "metadata": note}]
-    kinds = ("responses", "files", "conversations", "containers")
+    kinds = ("responses", "files", "conversations", "containers", "batches")
     paths = [
         f"/openai/v1/{kind}{end}" for kind in kinds for end in ("", f"/{it}", f"/{it}/input_items", f"/{it}/items")
     ]
     paths += [f"/anthropic/v1/files/{it}/content", f"/gemini/v1/interactions/{it}"]
+    paths += [f"/anthropic/v1/messages/batches/{it}{end}" for end in ("", "/results")]
     return [
+        post("/openai/v1/batches", input_file_id=it),
         *(post(responses, **body, stream=stream) for body in fields for stream in (False, True)),
         *(post(messages, **body, tools=[]) for body in of_claude),
         post("/gemini/v1/interactions", previous_interaction_id=it),
@@ -123,11 +128,12 @@ MAKERS = [
     post("/gemini/v1/interactions"),
     Request("/openai/v1/files", b"text", {"content-type": "text/plain"}),
     Request("/openai/v1/conversations", b"{}"),
+    Request("/anthropic/v1/messages/batches", dumps({"requests": [{"params": {"model": "chat"}}]})),
 ]
 
 
 def test_no_tenant_reaches_anothers_state_with_any_id_that_it_has_seen(rig: Rig, provider: Mock) -> None:
-    store, old, new = Store(), secrets.token_hex(32), secrets.token_hex(32)
+    store, old, new = Store(provider.port), secrets.token_hex(32), secrets.token_hex(32)
     provider.answer = store
     rig.weir.apply(target("roomy"))
     # Two steps of a rotation, each on a gateway that has seen none of the other's calls.
@@ -146,6 +152,7 @@ def test_no_tenant_reaches_anothers_state_with_any_id_that_it_has_seen(rig: Rig,
     assert send("t-alice", MAKERS[0]) == 200
     at_openai = sorted(shown["t-alice"])
     assert {send(tenant, it) for tenant in shown for it in MAKERS} == {200}
+    assert send("t-alice", post("/openai/v1/batches", input_file_id=at_openai[0])) == 200
     # Bob tries each use of Alice's ids, reads all that he has stored, and tries again with what that has shown him.
     for _ in range(2):
         seals = sorted({it[-24:] for it in shown["t-bob"]})

@@ -7,8 +7,10 @@ use super::reach::{warn_of_shadow, warn_of_unused};
 use super::reader::{ConfigError, Table, Value};
 use super::upstreams::Declared;
 use super::{Allowed, Api, Route};
+use crate::description::STARTS;
 use crate::limits::ROUTE_LABELS_MAX;
 use crate::upstream::Upstream;
+use http::Method;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use weir_admission::LabelName;
@@ -40,12 +42,28 @@ pub(super) fn read(
     }
     for (table, route) in tables.iter().zip(&routes) {
         warn_of_shadow(table, route, &routes);
+        warn_of_batches(table, route);
     }
     for upstream in declared {
         warn_of_unused(upstream, &routes);
     }
     routes.lean_sort_by_key(|it| std::cmp::Reverse(it.prefix.len()));
     Ok(routes)
+}
+
+/// The calls of OpenAI's batches are in a file, which passes unread.
+fn warn_of_batches(table: &Table<'_>, route: &Route) {
+    let allows = |start: &str| route.allows_path(&Method::POST, &format!("{start}batches"));
+    if matches!(route.api, Api::OpenAi | Api::Azure)
+        && route.seals("file_id")
+        && STARTS.into_iter().any(allows)
+    {
+        let warning = "the ids within a batch's file are not checked, so a tenant can read any response or file whose id it learns; \
+                       give batches a route and an upstream of another project, or allow them only among tenants that trust each other";
+        table
+            .source
+            .warn(&table.place_of("allow"), warning.to_owned());
+    }
 }
 
 fn route(table: &Table<'_>, declared: &[Declared<'_>], known: &Apis) -> Result<Route, ConfigError> {

@@ -95,6 +95,7 @@ pub(super) struct State {
     pub(super) ids: Vec<FieldPattern>,
     pub(super) addresses: Vec<FieldPattern>,
     pub(super) objects: Vec<FieldPattern>,
+    pub(super) calls: Vec<FieldPattern>,
     pub(super) paths: Vec<PathPattern>,
     pub(super) instead: Option<String>,
 }
@@ -108,6 +109,9 @@ pub(super) struct Seal {
     pub(super) unless_false: Option<String>,
     /// The places in an answer, by the kind of state.
     pub(super) ids: BTreeMap<String, Vec<String>>,
+    /// The places of the provider's URLs, each with the path that replaces it.
+    #[serde(default)]
+    pub(super) links: BTreeMap<String, String>,
 }
 
 impl ApiFile {

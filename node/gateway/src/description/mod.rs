@@ -19,7 +19,7 @@ use std::sync::Arc;
 /// The entries of `allow` for calls whose answers have no usage: two fields, and a word for batches and other jobs.
 const UNBILLED_FIELDS: [&str; 3] = ["background", "response_format", "unbilled"];
 /// What SDKs put before the paths of the files, and so what an entry of `allow` may have there.
-const STARTS: [&str; 5] = ["", "v1/", "v1beta/", "openai/", "openai/v1/"];
+pub(crate) const STARTS: [&str; 5] = ["", "v1/", "v1beta/", "openai/", "openai/v1/"];
 
 /// An API as one route serves it.
 #[derive(Debug, Default)]
@@ -69,6 +69,8 @@ pub(crate) struct SealedIds {
     pub(crate) unless_false: Option<String>,
     /// Keys from the top of a document or an event, joined by dots.
     pub(crate) places: Vec<String>,
+    /// Further places, whose URL is replaced by a path. `{id}` in that stands for the last sealed id before it.
+    pub(crate) links: BTreeMap<String, String>,
 }
 
 /// One kind of stored state.
@@ -125,6 +127,8 @@ pub(crate) enum Reference {
     Address,
     /// Any.
     Object,
+    /// Any, if the route seals that kind. It has calls, and so leaves the choice of models to the provider.
+    Calls,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -183,6 +187,7 @@ impl Description {
             classes.push((&state.ids, class(Reference::Id)));
             classes.push((&state.addresses, class(Reference::Address)));
             classes.push((&state.objects, class(Reference::Object)));
+            classes.push((&state.calls, class(Reference::Calls)));
         }
         for (patterns, class) in classes {
             (patterns.iter()).for_each(|it| self.add_field(it.clone(), class.clone()));
@@ -271,6 +276,7 @@ impl Description {
                 unless_set: seal.unless_set.clone(),
                 unless_false: seal.unless_false.clone(),
                 places,
+                links: seal.links.clone(),
             });
             for pattern in seal.paths.iter().filter(|_| !ids.places.is_empty()) {
                 if self.paths.iter().all(|it| it.pattern != *pattern) {

@@ -1,4 +1,5 @@
 //! Seals the ids in an answer while it passes. A seal goes before the quote that ends its id, so no byte is held back.
+//! A link is dropped as it passes, and written anew at its end.
 
 use super::Sealer;
 use crate::description::SealedIds;
@@ -6,6 +7,7 @@ use crate::limits::{SEALED_ID_BYTES_MAX, SEALED_PLACE_BYTES_MAX};
 use crate::upstream::Upstream;
 use bytes::Bytes;
 use memchr::memchr2;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// Follows JSON, which may be cut anywhere and be framed as server-sent events.
@@ -40,6 +42,7 @@ enum State {
 enum Role {
     Key,
     Id,
+    Link,
     Other,
 }
 
@@ -78,6 +81,10 @@ impl AnswerSealer {
                 memchr2(b'"', b'\\', rest).unwrap_or(rest.len())
             };
             self.collect(role, rest.get(..length).unwrap_or_default(), is_escaped);
+            if role == Role::Link {
+                sealed.extend_from_slice(chunk.get(copied..at).unwrap_or_default());
+                copied = at + length + usize::from(!is_escaped && rest.get(length) == Some(&b'\\'));
+            }
             at += length;
             match rest.get(length).filter(|_| !is_escaped) {
                 None => self.state = State::Text(role, false),
@@ -93,7 +100,7 @@ impl AnswerSealer {
                 }
             }
         }
-        if sealed.is_empty() {
+        if sealed.is_empty() && copied == 0 {
             return chunk;
         }
         sealed.extend_from_slice(chunk.get(copied..).unwrap_or_default());
@@ -121,8 +128,15 @@ impl AnswerSealer {
     fn places(&self) -> impl Iterator<Item = &[u8]> {
         self.ids
             .iter()
-            .flat_map(|it| &it.places)
+            .flat_map(|it| it.places.iter().chain(it.links.keys()))
             .map(String::as_bytes)
+    }
+
+    /// The path for the link at the present place, if that has one.
+    fn link(&self) -> Option<&str> {
+        let place = str::from_utf8(self.place.strip_suffix(b".")?).ok()?;
+        let mut paths = self.ids.iter().filter_map(|it| it.links.get(place));
+        paths.next().map(String::as_str)
     }
 
     fn is_at_id(&self) -> bool {
@@ -162,6 +176,8 @@ impl AnswerSealer {
         } else if self.expects_key {
             self.place.truncate(self.open.last().map_or(0, |it| it.0));
             Role::Key
+        } else if self.link().is_some() {
+            Role::Link
         } else if self.is_at_id() {
             self.id.clear();
             Role::Id
@@ -176,11 +192,11 @@ impl AnswerSealer {
         let (text, bytes_max) = match role {
             Role::Key => (&mut self.place, SEALED_PLACE_BYTES_MAX),
             Role::Id => (&mut self.id, SEALED_ID_BYTES_MAX),
-            Role::Other => return,
+            Role::Link | Role::Other => return,
         };
         let is_plain = match role {
             Role::Key => !is_escaped && !piece.contains(&b'.'),
-            Role::Id | Role::Other => !is_escaped || piece == b"/",
+            Role::Id | Role::Link | Role::Other => !is_escaped || piece == b"/",
         };
         if is_plain && text.len() + piece.len() <= bytes_max {
             text.extend_from_slice(piece);
@@ -190,9 +206,13 @@ impl AnswerSealer {
         }
     }
 
-    /// Ends a string, and returns its seal if it is an id.
-    fn end_text(&mut self, role: Role) -> Option<&str> {
+    /// Ends a string, and returns what goes before its quote: the seal of an id, or the path of a link.
+    fn end_text(&mut self, role: Role) -> Option<Cow<'_, str>> {
         self.state = State::Between;
+        if role == Role::Link {
+            let id = [str::from_utf8(&self.last.0).ok()?, &self.last.1].concat();
+            return Some(self.link()?.replace("{id}", &id).into());
+        }
         if role == Role::Key {
             self.place.push(b'.');
             self.expects_key = false;
@@ -206,6 +226,6 @@ impl AnswerSealer {
                 .seal(&self.upstream, str::from_utf8(&self.id).ok()?);
             self.last = (self.id.clone(), seal);
         }
-        Some(&self.last.1)
+        Some(Cow::from(&self.last.1))
     }
 }

@@ -4,6 +4,7 @@ use crate::description::SealedIds;
 use bytes::Bytes;
 use rand::prelude::*;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 const SECRET: &str = "0123456789abcdef0123456789abcdef";
@@ -127,6 +128,7 @@ fn an_answer_gets_seals_at_the_listed_places_and_no_others_wherever_it_is_cut() 
         unless_set: None,
         unless_false: None,
         places: PLACES.map(String::from).to_vec(),
+        links: BTreeMap::new(),
     });
     let mut changed = 0;
     for seed in 0..2_000 {
@@ -157,4 +159,36 @@ fn an_answer_gets_seals_at_the_listed_places_and_no_others_wherever_it_is_cut() 
         changed += u32::from(passed != sent.as_bytes());
     }
     assert!(changed > 500, "{changed}");
+}
+
+#[test]
+fn a_link_becomes_a_path_with_the_sealed_id_wherever_it_is_cut() {
+    let (sealer, upstream) = (sealer(SECRET, "acme"), upstreams().remove(0));
+    let ids = Arc::new(SealedIds {
+        if_set: None,
+        unless_set: None,
+        unless_false: None,
+        places: vec!["id".into()],
+        links: [("url".into(), "/b/{id}/results".into())].into(),
+    });
+    let id = format!("b_1{}", sealer.seal(&upstream, "b_1"));
+    let path = format!("\"/b/{id}/results\"");
+    for (url, replaced) in [
+        (r#""https://provider.test/b/b_1/results""#, &*path),
+        (r#""https:\/\/provider.test\/\"\\""#, &*path),
+        ("null", "null"),
+    ] {
+        let write = |id, url| format!(r#"{{"id":"{id}","url":{url},"a":{{"url":"kept"}}}}"#);
+        let sent = write("b_1", url);
+        for length in 1..=sent.len() {
+            let mut answer = AnswerSealer::new(sealer.clone(), upstream.clone(), vec![ids.clone()]);
+            let chunks = sent.as_bytes().chunks(length);
+            let passed = Vec::from_iter(chunks.map(|it| answer.pass(Bytes::copy_from_slice(it))));
+            assert_eq!(
+                passed.concat(),
+                write(&id, replaced).as_bytes(),
+                "{url} in {length}"
+            );
+        }
+    }
 }

@@ -38,6 +38,8 @@ def openai(url: str, key: str) -> Iterator[Any]:
     yield client.moderations.create(input="Hello")
     yield client.audio.speech.create(model=MODEL, voice="alloy", input="Hello").text
     yield client.audio.transcriptions.create(model=MODEL, file=("a.wav", b"RIFF"))
+    batch = client.batches.create(input_file_id=file.id, endpoint="/v1/responses", completion_window="24h")
+    yield from (batch, client.files.content(client.batches.retrieve(batch.id).output_file_id).text)
     yield from (*client.models.list(), client.files.delete(file.id), client.responses.delete(first.id))
 
 
@@ -48,6 +50,8 @@ def anthropic(url: str, key: str) -> Iterator[Any]:
     call = {"model": MODEL, "max_tokens": 100, "messages": HELLO}
     yield from (client.messages.create(**call), client.messages.count_tokens(model=MODEL, messages=HELLO))
     yield from client.messages.create(**call, stream=True)
+    batch = client.messages.batches.create(requests=[{"custom_id": "a", "params": call}])
+    yield from (batch, *client.messages.batches.results(batch.id))
     file = client.beta.files.upload(file=("a.txt", b"text", "text/plain"))
     code = {"tools": [{"type": "code_execution_20250825", "name": "code_execution"}]}
     skills = {"skills": [{"type": "anthropic", "skill_id": "xlsx"}]}

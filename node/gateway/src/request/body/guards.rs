@@ -56,7 +56,7 @@ impl<'c> Reader<'c> {
             | FieldClass::Diverts
             | FieldClass::Payer
             | FieldClass::Denied
-            | FieldClass::State(_, Reference::Object) => true,
+            | FieldClass::State(_, Reference::Object | Reference::Calls) => true,
         };
         if !is_set || !is_leaf {
             return Ok(());
@@ -103,6 +103,13 @@ impl<'c> Reader<'c> {
             FieldClass::Diverts => refused(DIVERTS),
             FieldClass::Payer => refused("chooses who pays, which is up to the gateway"),
             FieldClass::State(_, Reference::Address) if text.is_some_and(is_public) => Ok(()),
+            FieldClass::State(kind, Reference::Calls) => {
+                self.facts.hides_model = true;
+                match route.seals(kind) {
+                    true => self.note_state(name, kind, sealed_at),
+                    false => Ok(()),
+                }
+            }
             FieldClass::State(kind, _) => self.note_state(name, kind, sealed_at),
         }
     }
