@@ -188,6 +188,32 @@ impl PriceList {
         self
     }
 
+    /// Marks the entries as estimates of which an `other` seller has a name at other prices.
+    pub fn doubt_where_unlike(&mut self, other: &PriceList) {
+        let is_unlike = |name: &&String| {
+            let both = self.entry(name).zip(other.entry(name));
+            // A pattern with a guess would pass for a fallback.
+            both.filter(|_| !name.ends_with('*'))
+                .is_some_and(|(own, other)| {
+                    let mut prices = own.plain.iter();
+                    prices.any(|(kind, price)| other.plain.get(kind).is_some_and(|it| it != price))
+                })
+        };
+        let needs_entry = |name: &&String| !self.step(name).is_some_and(|it| is_unlike(&it));
+        let doubted = Vec::from_iter(
+            self.0
+                .keys()
+                .filter(is_unlike)
+                .filter(needs_entry)
+                .filter_map(|name| {
+                    let mut entry = self.entry(name)?.clone();
+                    entry.details.estimated = true;
+                    Some((name.clone(), Priced::Entry(entry)))
+                }),
+        );
+        self.0.extend(doubted);
+    }
+
     /// Adds the patterns that [`Options::fallback`](super::Options::fallback) describes.
     pub(super) fn add_fallbacks(&mut self) {
         let price = |entry: &Entry| {
@@ -279,6 +305,26 @@ mod tests {
             let plain = |name| &all.entry(name).unwrap().plain;
             assert_eq!([plain("*"), plain("m-*")], [plain(expected); 2]);
         }
+    }
+
+    #[test]
+    fn only_a_name_that_another_seller_prices_differently_is_an_estimate() {
+        let mut own = list(&[
+            "a = { input = 1 }",
+            "b = { input = 1, output = 2 }",
+            "c = { input = 1 }",
+            "d = 'b'",
+        ]);
+        own.doubt_where_unlike(&list(&[
+            "a = { input = 2 }",
+            "b = { input = 1 }",
+            "d = 'a'",
+        ]));
+        let is_marked = |name| own.entry(name).unwrap().details.estimated;
+        assert_eq!(
+            ["a", "b", "c", "d"].map(is_marked),
+            [true, false, false, true]
+        );
     }
 
     #[test]

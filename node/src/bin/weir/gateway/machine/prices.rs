@@ -96,12 +96,19 @@ impl Fetched {
                 .providers
                 .extend(Some(name.clone()).filter(|it| !options.providers.contains(it)));
         }
-        // Of several that sell a model under one name, its maker's prices hold.
+        // Of several that sell a model under one name, its maker's prices hold, as estimates if another's differ.
         options.providers.lean_sort_by_key(|it| !is_maker(it));
-        let prices = table.import(&options).map_err(failed)?.prices;
+        let mut prices = table.import(&options).map_err(failed)?.prices;
+        for provider in options.providers.iter().skip(1) {
+            let mut alone = options.clone();
+            (alone.providers, alone.fallback) = (vec![provider.clone()], false);
+            if let Ok(imported) = table.import(&alone) {
+                prices.doubt_where_unlike(&imported.prices);
+            }
+        }
         let chosen = Some(options.providers.join(", ")).filter(|it| !it.is_empty());
         eprintln!(
-            "note: took the prices of {}, of which the first counts where they differ; other models are billed as estimates",
+            "note: took the prices of {}, of which the first counts where they differ; those and other models are billed as estimates",
             chosen.as_deref().unwrap_or("all providers")
         );
         Ok(Fetched {
