@@ -48,9 +48,7 @@ impl AttemptDriver {
                 Err(Error::clone(error))
             }
             // A leader whose certificate has expired is soon replaced.
-            Cause::Untrusted if decision.was_redirected => {
-                self.wait_out_shortage(shard, &failure.message)
-            }
+            Cause::Untrusted if decision.was_redirected => self.wait_out(shard, &failure.message),
             Cause::Untrusted | Cause::Unconfirmed(_) => Err(failure.clone().into_error()),
             Cause::Overloaded | Cause::Expired | Cause::Crowd(Duration::ZERO) => {
                 Ok(self.back_off(shard, Origin::Overloaded, named))
@@ -61,7 +59,7 @@ impl AttemptDriver {
                 let longest = rng.between(FULL_PAUSE_MAX / 4, FULL_PAUSE_MAX);
                 Ok(self.back_off_within(shard, Origin::Overloaded, Duration::ZERO, longest))
             }
-            Cause::Shortage => self.wait_out_shortage(shard, &failure.message),
+            Cause::Shortage => self.wait_out(shard, &failure.message),
             Cause::Stale => {
                 self.state.handed_over();
                 Ok(Answer::Rejected(Rejection::taken_over()))
@@ -94,7 +92,7 @@ impl AttemptDriver {
     }
 
     /// Defers the call whatever the mode, or refuses it if that has gone on for too long.
-    fn wait_out_shortage(&mut self, shard: ShardKey, why: &str) -> Result<Answer, Error> {
+    fn wait_out(&mut self, shard: ShardKey, why: &str) -> Result<Answer, Error> {
         let waited = self
             .shortage_since
             .get_or_insert_with(Instant::now)
