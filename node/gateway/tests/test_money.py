@@ -247,6 +247,7 @@ def in_background(status: str, **more: object) -> Reply:
     return Reply([dumps({"id": "resp_1", "object": "response", "background": True, "status": status, **more})])
 
 
+IN_BACKGROUND = Request("/own/v1/responses", dumps({"model": "chat", "input": "Hello", "background": True}))
 DONE = in_background("completed", usage={"input_tokens": 100, "output_tokens": 7000})
 
 
@@ -261,7 +262,7 @@ DONE = in_background("completed", usage={"input_tokens": 100, "output_tokens": 7
 def test_a_response_in_the_background_is_billed_for_its_usage(rig: Rig, answers: list[Reply], is_settled: bool) -> None:
     rig.use_own_gateway(({"prefix": "/own/v1", "allow": ["background"]}, {}))
     rig.mock.script(*answers)
-    got = rig.served(Request("/own/v1/responses", dumps({"model": "chat", "input": "Hello", "background": True})))
+    got = rig.served(IN_BACKGROUND.at("/own/v1/responses?include=bogus&api-version=1"))
     assert got.body == answers[0].chunks[0]
     if is_settled:
         rig.weir.expect_bill(100 * INPUT_PRICE + 7000 * OUTPUT_PRICE, tenant=rig.tenant)
@@ -269,13 +270,29 @@ def test_a_response_in_the_background_is_billed_for_its_usage(rig: Rig, answers:
         rig.gateway.expect_metric("running_calls", 0)
         assert rig.weir.estimated(rig.tenant) > 0
     fetches = [(it.method, it.target, it.headers["authorization"]) for it in rig.mock.received[1:]]
-    assert fetches == [("GET", "/own/v1/responses/resp_1", f"Bearer {PROVIDER_KEY}")] * (len(answers) - 1)
+    assert fetches == [("GET", "/own/v1/responses/resp_1?api-version=1", f"Bearer {PROVIDER_KEY}")] * (len(answers) - 1)
+
+
+def test_a_response_that_ends_in_an_outage_is_billed_after_it(rig: Rig) -> None:
+    rig.use_own_gateway(({"prefix": "/own/v1", "allow": ["background"]}, {}))
+    rig.mock.script(in_background("queued"))
+    rig.mock.hold(DONE)
+    rig.mock.script(*[DONE] * 9)
+    rig.served(IN_BACKGROUND)
+    first_poll = rig.mock.exchange(1)
+    rig.weir.freeze(1)
+    try:
+        first_poll.finish()
+        rig.mock.exchange(2)
+    finally:
+        rig.weir.thaw(1)
+    rig.weir.expect_bill(100 * INPUT_PRICE + 7000 * OUTPUT_PRICE, tenant=rig.tenant)
 
 
 def test_a_drain_does_not_wait_for_a_response_in_the_background(rig: Rig) -> None:
     own = rig.use_own_gateway(({"prefix": "/own/v1", "allow": ["background"]}, {}))
     rig.mock.script(*[in_background("queued")] * 100)
-    rig.served(Request("/own/v1/responses", dumps({"model": "chat", "input": "Hello", "background": True})))
+    rig.served(IN_BACKGROUND)
     rig.mock.exchange(1)
     own.process.terminate()
     assert own.process.wait(PATIENCE_S) == 0

@@ -100,7 +100,7 @@ impl Try<'_> {
             return Ok(self.refused(head, body).await);
         }
         if let Some(handle) = handle {
-            Box::pin(self.job(*handle).follow(&head.parts, &mut body)).await;
+            Box::pin(self.job(*handle).follow(&mut body)).await;
         }
         self.succeeded((flight, head, body), elsewhere).await
     }

@@ -55,7 +55,9 @@ pub(super) fn read(
 fn warn_of_batches(table: &Table<'_>, route: &Route) {
     let allows = |start: &str| route.allows_path(&Method::POST, &format!("{start}batches"));
     if matches!(route.api, Api::OpenAi | Api::Azure)
-        && route.seals("file_id")
+        && ["file_id", "previous_response_id"]
+            .iter()
+            .any(|it| route.seals(it))
         && STARTS.into_iter().any(allows)
     {
         let warning = "the ids within a batch's file are not checked, so a tenant can read any response or file whose id it learns; \

@@ -3,8 +3,9 @@
 //! | the caller leaves | the upstream's connection | the call is billed for |
 //! |---|---|---|
 //! | before its request is written | is not used | nothing |
-//! | a call that is no stream and holds no slot, any of a route with `read_to_end`, or a priced one in the background | is read to its end | its usage |
+//! | a call that is no stream and holds no slot, any of a route with `read_to_end`, or a priced stream in the background | is read to its end | its usage |
 //! | a stream that has a price and holds no slot, unless `read_to_end` is false | is read for up to 30 s | its usage, if it ends by then |
+//! | a call in the background, before it has had its id | is read to its end | an estimate |
 //! | any other answer after the model has stopped | is read for a moment | its usage |
 //! | anything else | is closed, which stops the model | what has arrived, and the input's upper bound unless that was counted |
 //!

@@ -12,38 +12,41 @@ use crate::limits::{
 };
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
-use http::response::Parts;
 use http::{HeaderMap, Method, Request, StatusCode, Uri};
-use http_body_util::{BodyExt, Empty, LengthLimitError, Limited};
-use serde_json::value::RawValue;
-use std::collections::BTreeMap;
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use serde::Deserialize;
 use tokio::time::{sleep, timeout};
 use weir_client::Handle;
 use weir_client::provider::Response;
-use weir_client::provider::watched::{Framing, Watched};
+use weir_client::provider::watched::Watched;
 
 /// What an answer says of its response.
 enum Progress {
     /// With its id.
     Running(String),
-    /// It has been read like the answer to a call without `background`.
+    /// With the reader of its usage.
     Ended(Box<Response>),
     /// No later answer will tell more.
     Lost,
 }
 
+#[derive(Deserialize)]
+struct State {
+    id: String,
+    status: String,
+}
+
 impl Progress {
-    fn of(answer: &[u8], mut reader: Response) -> Option<Progress> {
-        let mut members: BTreeMap<String, &RawValue> = serde_json::from_slice(answer).ok()?;
-        let text = |name: &str| serde_json::from_str::<String>(members.get(name)?.get()).ok();
-        if matches!(&*text("status")?, "queued" | "in_progress") {
-            return text("id").map(Progress::Running);
+    fn of(answer: &[u8], mut reader: Response) -> Progress {
+        let Ok(State { id, status }) = serde_json::from_slice(answer) else {
+            return Progress::Lost;
+        };
+        if matches!(&*status, "queued" | "in_progress") {
+            return Progress::Running(id);
         }
-        // With this member, the bill would wait for a further report.
-        members.remove("background");
-        reader.feed(&serde_json::to_vec(&members).ok()?);
+        reader.feed(answer);
         reader.end();
-        Some(Progress::Ended(Box::new(reader)))
+        Progress::Ended(Box::new(reader))
     }
 }
 
@@ -57,78 +60,81 @@ pub(crate) struct Job {
 }
 
 impl Job {
-    /// Reads the first answer, releases the call with it, and begins to follow its response.
-    pub(crate) async fn follow(self, head: &Parts, body: &mut Watched<Source>) {
-        let (flight, worker) = (&self.flight, self.flight.worker.clone());
-        body.read_ahead(JOB_ANSWER_BYTES_MAX, flight.silence).await;
-        let first = Bytes::from(body.bytes_ahead());
-        let reader = || flight.reader(head.status, &head.headers);
-        let (read, poll) = match self.progress(first, reader()).await {
-            Progress::Lost => return,
-            Progress::Ended(read) => (*read, None),
-            Progress::Running(id) => (reader().in_background(), self.poll_for(&id)),
-        };
-        let mut call = Watched::new(
-            Empty::new(),
-            body.running().take(),
-            read,
-            false,
-            Framing::Protocol,
-        );
-        let Some(release) = call.running().release() else {
+    /// Reads the first answer. If its response goes on, this releases the call, and begins to follow that.
+    pub(crate) async fn follow(self, body: &mut Watched<Source>) {
+        let worker = self.flight.worker.clone();
+        body.read_ahead(JOB_ANSWER_BYTES_MAX, self.flight.silence)
+            .await;
+        let Progress::Running(id) = self.progress(body.bytes_ahead().into()).await else {
             return;
         };
-        let room = worker.shared.jobs.clone().try_acquire_owned().ok();
-        if poll.is_some()
-            && room.is_none()
-            && let Some(missed) = worker.shared.warnings.due("jobs")
-        {
-            tracing::warn!(
-                missed,
-                "too many responses run in the background, so a further one is billed at an estimate; add gateways"
-            );
-        }
+        let Ok(room) = worker.shared.jobs.clone().try_acquire_owned() else {
+            return self.give_up("too many run at once; add gateways");
+        };
+        let Some(poll) = self.poll_for(&id) else {
+            return self.give_up("its id cannot stand in a path");
+        };
+        let Some(release) = body.running().release() else {
+            return;
+        };
         worker.spawn(async move {
             release.await;
-            if let Some((poll, _room)) = poll.zip(room) {
-                self.correct_bill(&poll).await;
+            let corrected = timeout(JOB_FOLLOWED_FOR, self.correct_bill(&poll));
+            // A response can take longer than a drain may.
+            match self
+                .flight
+                .worker
+                .closing
+                .run_until_cancelled(corrected)
+                .await
+            {
+                Some(Ok(Ok(()))) => {}
+                Some(Ok(Err(why))) => self.give_up(&why),
+                Some(Err(_)) => self.give_up("it takes too long"),
+                None => self.give_up("the gateway stops"),
             }
+            drop(room);
         });
     }
 
-    async fn correct_bill(self, poll: &Uri) {
-        let worker = &self.flight.worker;
-        // A response can take longer than a drain may.
-        let ended = timeout(JOB_FOLLOWED_FOR, self.end(poll));
-        let Some(Ok(Some(read))) = worker.closing.run_until_cancelled(ended).await else {
-            return;
-        };
-        let corrected =
-            (worker.shared.client).settle_response(&self.target, self.handle, read, [("", 0); 0]);
-        if let Err(error) = corrected.await
-            && let Some(missed) = worker.shared.warnings.due("correction")
-        {
-            tracing::warn!(%error, missed, "a response in the background stays billed at an estimate");
+    fn give_up(&self, why: &str) {
+        if let Some(missed) = self.flight.worker.shared.warnings.due("job") {
+            tracing::warn!(
+                why,
+                missed,
+                "a response in the background stays billed at an estimate"
+            );
         }
     }
 
-    /// Where the response is fetched; `None` unless its `id` can stand in a path.
+    /// Where the response is fetched. The caller's other parameters could make that fail.
     fn poll_for(&self, id: &str) -> Option<Uri> {
         let is_plain = |it: u8| it.is_ascii_alphanumeric() || matches!(it, b'_' | b'-');
         let uri = self.request.uri();
-        let query = uri.query().map(|it| format!("?{it}")).unwrap_or_default();
+        let mut parameters = uri.query().unwrap_or_default().split('&');
+        let version = parameters.find(|it| it.starts_with("api-version="));
+        let query = version.map(|it| format!("?{it}")).unwrap_or_default();
         let poll = format!("{}/{id}{query}", uri.path()).try_into().ok();
         poll.filter(|_| !id.is_empty() && id.bytes().all(is_plain))
     }
 
-    /// The response once it has ended; `None` if it is lost.
-    async fn end(&self, poll: &Uri) -> Option<Response> {
+    /// Fetches the response until it has ended and the cluster has heard of that. The error is for the log.
+    async fn correct_bill(&self, poll: &Uri) -> Result<(), String> {
+        let client = &self.flight.worker.shared.client;
         loop {
             sleep(JOB_POLL_PAUSE_MIN.max(self.flight.elapsed() / JOB_POLL_PAUSE_DIVISOR)).await;
-            match timeout(JOB_POLL_WITHIN, self.fetch(poll)).await {
-                Ok(Some(Progress::Ended(read))) => return Some(*read),
-                Ok(Some(Progress::Lost)) => return None,
-                Ok(Some(Progress::Running(_)) | None) | Err(_) => {}
+            let read = match timeout(JOB_POLL_WITHIN, self.fetch(poll)).await {
+                Ok(Some(Progress::Ended(read))) => *read,
+                Ok(Some(Progress::Lost)) => return Err("it cannot be fetched".to_owned()),
+                Ok(Some(Progress::Running(_)) | None) | Err(_) => continue,
+            };
+            let handle = self.handle.clone();
+            match client
+                .settle_response(&self.target, handle, read, [("", 0); 0])
+                .await
+            {
+                Err(error) if error.is_retryable() => {}
+                settled => return settled.map(drop).map_err(|it| it.to_string()),
             }
         }
     }
@@ -152,14 +158,15 @@ impl Job {
             Ok(answer) => answer.to_bytes(),
             Err(error) => return error.is::<LengthLimitError>().then_some(Progress::Lost),
         };
-        // The headers of a fetch tell nothing of the model's limits.
-        let reader = flight.reader(StatusCode::OK, &HeaderMap::new());
-        Some(self.progress(answer, reader).await)
+        Some(self.progress(answer).await)
     }
 
-    async fn progress(&self, answer: Bytes, reader: Response) -> Progress {
+    async fn progress(&self, answer: Bytes) -> Progress {
+        // The headers of a fetch tell nothing of the model's limits.
+        let reader = self.flight.reader(StatusCode::OK, &HeaderMap::new());
         let read = move || Ok(Progress::of(&answer, reader));
-        let read = off_thread(&self.flight.worker, read).await;
-        read.ok().flatten().unwrap_or(Progress::Lost)
+        off_thread(&self.flight.worker, read)
+            .await
+            .unwrap_or(Progress::Lost)
     }
 }
