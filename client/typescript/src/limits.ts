@@ -57,7 +57,9 @@ export const LINGER_MS = 6000;
 export const LINGERING_MAX = 32;
 /** How often those who wait for a turn look for one that a runtime has dropped. */
 export const TURN_CHECK_MS = 1000;
-/** How long a release or a cancel is repeated at first. The cluster remembers a call for longer, so it knows every repeat. */
+/** How long the cancel of a waiting call is repeated. A lost one can leave a billed grant, and slow disks elect in 18 s. */
+export const CANCEL_FOR_MS = 30_000;
+/** How long anything else is repeated at first. The cluster remembers a call for longer, so it knows every repeat. */
 export const RETRY_MAX_MS = 10_000;
 /** Releases and cancels under way. Further ones are dropped and counted; their charge expires by itself. */
 export const DELIVERIES_MAX = 16_384;

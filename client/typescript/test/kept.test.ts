@@ -89,6 +89,25 @@ test("releases outlast an outage, without waits that have passed", async (t) => 
   assert.deepEqual([rig.weir.stats().released, rig.weir.stats().releasesDropped, rig.warnings], [4, 0, []]);
 });
 
+test("a cancel outlasts an election on the slowest disks", async (t) => {
+  const rig = new Rig(t);
+  const [leaving, cancels] = [new AbortController(), [] as number[]];
+  const node: typeof fetch = (url) => {
+    if (new URL(url).pathname === "/v1/admit") {
+      // The answer never comes, so the call may have a grant.
+      leaving.abort();
+      return new Promise(() => undefined);
+    }
+    if (performance.now() < 18_000) return Promise.resolve(Response.json({ reason: "NO_QUORUM" }, { status: 503 }));
+    cancels.push(performance.now());
+    return Promise.resolve(Response.json({ status: "nothing" }));
+  };
+  const weir = new Weir({ servers: "127.0.0.1:1", fetch: node, onWarning: () => undefined });
+  await assert.rejects(weir.admit({ target: "a", cost: ONE }, { signal: leaving.signal }));
+  await rig.pass(40);
+  assert.equal(cancels.length, 1);
+});
+
 test("a flush sends kept releases once their target has answered", async (t) => {
   const rig = new Rig(t);
   (await rig.admit()).settle(ONE);

@@ -126,7 +126,7 @@ export class Attempt {
     if (outbox.isFull()) return;
     for (const asked of attempts) {
       const request = { path: "/v1/cancel", body: { target, tenant, id, ...asked } };
-      void outbox.track(outbox.deliver(request, { isBackground: true }));
+      void outbox.track(outbox.deliver(request, { isBackground: true, forMs: limits.CANCEL_FOR_MS }));
     }
   }
 
