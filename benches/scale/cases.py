@@ -279,6 +279,10 @@ ELSEWHERE = {
         "node/src/shards/unknown_upstreams.rs",
         "each_list_is_due_once_in_a_period_that_has_room",
     ),
+    "Polled background responses": (
+        "node/gateway/tests/test_money.py",
+        "test_a_response_past_the_bound_of_polled_ones_is_served_and_keeps_its_estimate",
+    ),
     "Answers that are read on without their callers": (
         "node/gateway/tests/test_read_to_end.py",
         "test_only_a_quarter_as_many_answers_as_connections_are_read_on",

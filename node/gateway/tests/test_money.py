@@ -289,6 +289,22 @@ def test_a_response_that_ends_in_an_outage_is_billed_after_it(rig: Rig) -> None:
     rig.weir.expect_bill(100 * INPUT_PRICE + 7000 * OUTPUT_PRICE, tenant=rig.tenant)
 
 
+@pytest.mark.slow
+def test_a_response_past_the_bound_of_polled_ones_is_served_and_keeps_its_estimate(rig: Rig) -> None:
+    own = rig.use_own_gateway(({"prefix": "/own/v1", "allow": ["background"]}, {}), access_log=False)
+    usual, queued = rig.mock.answer, in_background("queued")
+    # Answering 10,000 polls a second would leave the mock no time for the calls.
+    stalled = Reply([b"{", b"}"], gap_s=3600)
+    rig.mock.answer = lambda method, *_: queued if method == "POST" else stalled
+    rig.stack.callback(setattr, rig.mock, "answer", usual)
+    with ThreadPoolExecutor(8) as pool:
+        assert {it.status for it in pool.map(rig.send, [IN_BACKGROUND] * 10_000)} == {200}
+    assert "too many run at once" not in own.log()
+    rig.served(IN_BACKGROUND)
+    eventually(lambda: "too many run at once" in own.log(), "a warning", PATIENCE_S)
+    own.expect_metric("running_calls", 10_000)
+
+
 def test_a_drain_does_not_wait_for_a_response_in_the_background(rig: Rig) -> None:
     own = rig.use_own_gateway(({"prefix": "/own/v1", "allow": ["background"]}, {}))
     rig.mock.script(*[in_background("queued")] * 100)
