@@ -18,7 +18,8 @@ from runner.processes import TETHER
 Json = dict[str, Any]
 
 options: Json = {}
-caller = httpx.AsyncClient(verify=False, trust_env=False, timeout=120)
+# The runner holds some replies back for a whole round, and bounds each of its own waits.
+caller = httpx.AsyncClient(verify=False, trust_env=False, timeout=None)
 tasks: dict[int, asyncio.Task[None]] = {}
 
 

@@ -23,7 +23,8 @@ ERRORS = {"deadline_passed": "deadline", "tenant_queue_full": "queue_full"} | {
     )
 }
 # The mock has no TLS, and each client would take long to load the system's authorities.
-HTTPX: Json = {"library": "httpx", "verify": False, "trust_env": False, "timeout": 120}
+# The runner holds some replies back for a whole round, and bounds each of its own waits.
+HTTPX: Json = {"library": "httpx", "verify": False, "trust_env": False, "timeout": None}
 
 
 class OwnError(Exception):
