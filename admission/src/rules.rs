@@ -505,6 +505,12 @@ impl Rules {
         self.includes(Rules::V6)
     }
 
+    /// An account's queue is checked when a running call tells how late it was sent. Before, the room that this freed could stay
+    /// unused, and a bucket could keep room for more calls than fitted.
+    pub(crate) const fn checks_after_confirmations(self) -> bool {
+        self.includes(Rules::V6)
+    }
+
     /// When the wall clock steps ahead, waiting calls get the earlier reset. Before, only those at a shared limit did, and the
     /// others slept on for up to a minute while new calls passed them.
     pub(crate) const fn follows_clock_steps(self) -> bool {

@@ -301,15 +301,23 @@ impl Accounts {
         charge: &Charge,
         late: Option<Micros>,
     ) {
+        let mut changed = Vec::new();
         for tracked in self.debited(debits) {
             if let Some(shared) = &mut tracked.meter {
                 shared.meters.confirm(now, start, charge, late);
+                changed.extend(late.map(|_| shared_account(tracked.scope)));
             }
         }
         if let Some(sent) = debits.sample(start, charge, 1)
             && let Some(account) = self.providers.debited(sent.debit)
         {
-            account.confirm(now, Sent { late, ..sent });
+            let key = account.confirm(now, Sent { late, ..sent });
+            changed.extend(late.map(|_| key));
+        }
+        if self.rules.checks_after_confirmations() {
+            for key in changed {
+                self.queues.account_changed(now, key);
+            }
         }
     }
 

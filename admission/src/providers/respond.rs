@@ -139,12 +139,13 @@ impl ProviderAccountState {
     }
 
     /// Tells the limits that counted a call how late after its start it was really sent. They then stop counting it for
-    /// the extra time by which it might have been later still.
-    pub(crate) fn confirm(&mut self, now: Time, sent: Sent<'_>) {
+    /// the extra time by which it might have been later still. Returns the account's key.
+    pub(crate) fn confirm(&mut self, now: Time, sent: Sent<'_>) -> AccountKey {
         for limit in self.debited(sent.debit) {
             let meters = &mut limit.meter.meters;
             meters.confirm(now, sent.start, sent.charge, sent.late);
         }
+        self.key
     }
 
     /// Refunds the whole charge of a call, as when it was never sent. Returns the account's key.

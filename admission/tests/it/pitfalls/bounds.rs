@@ -228,6 +228,56 @@ fn nobody_polls_a_bucket_that_is_kept_for_a_call_in_the_queue() {
 }
 
 #[test]
+fn a_bucket_keeps_room_only_for_calls_that_fit_after_a_slow_call_is_confirmed() {
+    let balance_under = |rules| {
+        let bucket = ScopedLimit {
+            kind: ScopedKind::Bucket,
+            per: Some(SECOND),
+            enforced_by: EnforcedBy::Provider,
+            initial_use: weir_admission::InitialUse::Empty,
+            ..limit("rate", 4)
+        };
+        let policy = Policy {
+            scoped_limits: vec![bucket],
+            ..policy(
+                vec![crate::make::limit("calls", 1, 60 * SECOND)],
+                &[("p", 1)],
+            )
+        };
+        let mut shard = Shard {
+            state: State::with_rules(rules),
+            index: 0,
+        };
+        shard.apply(0, &[put("t", policy)]);
+        let slow = Admit {
+            answer_within: SECOND / 2,
+            ..shard.call("a")
+        };
+        let answer = shard.apply(60 * SECOND, &[slow.into()]).remove(0);
+        let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) = answer else {
+            panic!("{answer:?}");
+        };
+        for _ in 0..20 {
+            shard.ask(60 * SECOND, "a");
+        }
+        let confirmation = weir_admission::Extend {
+            target: target("t"),
+            principal: principal(),
+            grant: admitted.grant.unwrap(),
+            sent_late: Some(1),
+        };
+        shard.apply(60 * SECOND + 1_000, &[confirmation.into()]);
+        shard.apply(
+            60 * SECOND + 1_000,
+            &vec![crate::make::sweep(&target("t")); 20],
+        );
+        shard.state.check_balance()
+    };
+    assert_eq!(balance_under(Rules::V5), Err("the last eligible calls fit"));
+    assert_eq!(balance_under(Rules::NEWEST), Ok(()));
+}
+
+#[test]
 fn a_full_table_rejects_only_calls_that_need_a_new_account() {
     let of_label = |number: usize| ScopedLimit {
         each: Some(LabelName::new(&format!("l{number}")).unwrap()),
