@@ -117,8 +117,10 @@ pub const USAGE_WITHIN: Duration = Duration::from_secs(2);
 pub const READ_ON_FOR: Duration = Duration::from_secs(30);
 /// How long a response in the background is followed for its usage. Deep research, the longest, takes up to an hour.
 pub const JOB_FOLLOWED_FOR: Duration = Duration::from_secs(2 * 3600);
-/// The responses that are followed at once. Each takes a few kilobytes, and a connection during a fetch.
+/// The responses that are followed at once. Each takes a few kilobytes.
 pub const JOBS_MAX: usize = 10_000;
+/// Those that are fetched from one upstream at once. One that hangs must not get a connection for each of them.
+pub const JOB_POLLS_MAX: usize = 64;
 /// The least pause before one is fetched again.
 pub const JOB_POLL_PAUSE_MIN: Duration = Duration::from_secs(1);
 /// The pause is its age divided by this. So it is fetched about 150 times at most, and is billed soon after its end.

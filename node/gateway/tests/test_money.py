@@ -1,6 +1,7 @@
 """A key costs only its own tenant, and its tenant pays."""
 
 import struct
+import time
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import quote
 
@@ -303,6 +304,24 @@ def test_a_response_past_the_bound_of_polled_ones_is_served_and_keeps_its_estima
     rig.served(IN_BACKGROUND)
     eventually(lambda: "too many run at once" in own.log(), "a warning", PATIENCE_S)
     own.expect_metric("running_calls", 10_000)
+    assert rig.weir.estimated(rig.tenant) > 0
+
+
+def test_a_provider_that_hangs_does_not_get_a_connection_for_each_poll(rig: Rig) -> None:
+    rig.use_own_gateway(({"prefix": "/own/v1", "allow": ["background"]}, {}))
+    usual, queued = rig.mock.answer, in_background("queued")
+    rig.mock.answer = lambda method, *_: queued if method == "POST" else Reply([b"{", b"}"], gap_s=3600)
+    rig.stack.callback(setattr, rig.mock, "answer", usual)
+
+    def polls() -> int:
+        return sum(it.method == "GET" for it in rig.mock.received)
+
+    for _ in range(100):
+        rig.served(IN_BACKGROUND)
+    eventually(lambda: polls() >= 64, "the first polls", PATIENCE_S)
+    # Each of the others would be polled within a second.
+    time.sleep(2)
+    assert polls() == 64
 
 
 def test_a_drain_does_not_wait_for_a_response_in_the_background(rig: Rig) -> None:

@@ -123,7 +123,10 @@ impl Job {
         let client = &self.flight.worker.shared.client;
         loop {
             sleep(JOB_POLL_PAUSE_MIN.max(self.flight.elapsed() / JOB_POLL_PAUSE_DIVISOR)).await;
-            let read = match timeout(JOB_POLL_WITHIN, self.fetch(poll)).await {
+            let turn = self.flight.upstream.polls.acquire().await;
+            let fetched = timeout(JOB_POLL_WITHIN, self.fetch(poll)).await;
+            drop(turn);
+            let read = match fetched {
                 Ok(Some(Progress::Ended(read))) => *read,
                 Ok(Some(Progress::Lost)) => return Err("it cannot be fetched".to_owned()),
                 Ok(Some(Progress::Running(_)) | None) | Err(_) => continue,

@@ -41,6 +41,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Semaphore;
 
 /// A server of a provider, as one route uses it.
 pub struct Upstream {
@@ -63,6 +64,8 @@ pub struct Upstream {
     pub(crate) first_output_timeout: Option<Duration>,
     /// The first byte of the seals of its ids.
     pub(crate) seal_hint: u8,
+    /// Turns to fetch a response that goes on in the background.
+    pub(crate) polls: Semaphore,
 }
 
 impl Upstream {

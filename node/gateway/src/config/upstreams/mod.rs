@@ -6,7 +6,7 @@ use super::quote::{begins_like_key, quoted};
 use super::reader::{ConfigError, Table, Value};
 use super::url::Url;
 use super::{Api, credentials};
-use crate::limits::{SETTING_TIME_MAX, SETTING_TIMEOUT_MIN, UPSTREAM_IDLE_DEFAULT};
+use crate::limits::{JOB_POLLS_MAX, SETTING_TIME_MAX, SETTING_TIMEOUT_MIN, UPSTREAM_IDLE_DEFAULT};
 use crate::seal::hint_of;
 use crate::upstream::{Adaptation, Authorities, Credential, Dialer, Proxy, Upstream};
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -15,6 +15,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Semaphore;
 use weir_client::provider::Estimate;
 use weir_provider::Profiles;
 
@@ -161,6 +162,7 @@ impl<'a> Declared<'a> {
             adaptation: self.adaptation.clone(),
             first_output_timeout: self.first_output_timeout,
             seal_hint: hint_of(&self.name),
+            polls: Semaphore::new(JOB_POLLS_MAX),
         })
     }
 
