@@ -5,6 +5,7 @@ It notes who has made each thing and who has used it, and repeats whatever a cal
 
 import json
 import re
+from codecs import BOM_UTF8
 from collections.abc import Iterator, Mapping
 from typing import Any
 from urllib.parse import unquote
@@ -40,6 +41,7 @@ class Store:
         self.url, self.caller = f"http://127.0.0.1:{port}", ""
         self.things: dict[str, Any] = {}
         self.makers: dict[str, str] = {}
+        self.contents: dict[str, bytes] = {}
         # Each caller with an id that it has read, continued or removed.
         self.uses: list[tuple[str, str]] = []
 
@@ -67,8 +69,13 @@ class Store:
             case "POST", ["interactions"]:
                 return self.interact(request)
             case "POST", [("conversations" | "files") as kind]:
-                return Reply([dumps(self.make(PREFIXES[kind], input=request.get("items", [])))])
+                made = self.make(PREFIXES[kind], input=request.get("items", []))
+                self.contents[made["id"]] = body
+                return Reply([dumps(made)])
             case "POST", ["batches"]:
+                lines = self.contents.get(request["input_file_id"], b"").replace(BOM_UTF8, b"").splitlines()
+                calls = [json.loads(it)["body"] for it in lines if it.startswith(b"{")]
+                self.uses += [(self.caller, it) for it in references(calls) if it in self.things]
                 results = {"output_file_id": self.make("file")["id"], "input_file_id": request["input_file_id"]}
                 return Reply([dumps(self.make("batch", status="completed", **results))])
             case "POST", ["messages", "batches"]:

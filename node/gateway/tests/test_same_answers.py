@@ -8,6 +8,7 @@ import secrets
 import subprocess
 import sys
 import tomllib
+from codecs import BOM_UTF8
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -122,6 +123,13 @@ def uses_of(it: str) -> list[Request]:
     ]
 
 
+def batch_file(*bodies: bytes, start: bytes = b"", end: bytes = b"\n", purpose: bytes = b"batch") -> Request:
+    lines = start + b"".join(b'{"custom_id": "a", "url": "/v1/responses", "body": ' + it + b"}" + end for it in bodies)
+    parts = [b'name="file"; filename="a.jsonl"\r\n\r\n' + lines, b'name="purpose"\r\n\r\n' + purpose]
+    form = b"".join(b"--b\r\nContent-Disposition: form-data; " + it + b"\r\n" for it in parts) + b"--b--\r\n"
+    return Request("/openai/v1/files", form, {"content-type": "multipart/form-data; boundary=b"})
+
+
 MAKERS = [
     post("/openai/v1/responses", tools=[{"type": "code_interpreter"}]),
     post("/anthropic/v1/messages", thread={}, tools=[]),
@@ -149,6 +157,14 @@ def test_no_tenant_reaches_anothers_state_with_any_id_that_it_has_seen(rig: Rig,
         shown[tenant] |= {it[0] for it in ID.finditer(got.body.decode()) if it[2]} - sent[tenant]
         return got.status
 
+    def send_in_batch(tenant: str, request: Request) -> int:
+        start, end = draw.choice([b"", BOM_UTF8]), draw.choice([b"\n", b"\r\n", b"\r", b"\n\n"])
+        before = set(shown[tenant])
+        status = send(tenant, batch_file(MAKERS[0].body, request.body, start=start, end=end))
+        for file in shown[tenant] - before:
+            status = send(tenant, post("/openai/v1/batches", input_file_id=file))
+        return status
+
     assert send("t-alice", MAKERS[0]) == 200
     at_openai = sorted(shown["t-alice"])
     assert {send(tenant, it) for tenant in shown for it in MAKERS} == {200}
@@ -160,6 +176,8 @@ def test_no_tenant_reaches_anothers_state_with_any_id_that_it_has_seen(rig: Rig,
         for it in stolen:
             for request in uses_of(draw.choice([it[:-24], it[:-24], it, it[:-24] + draw.choice(seals)])):
                 send("t-bob", request)
+                if request.path == "/openai/v1/responses" and draw.random() < 0.1:
+                    send_in_batch("t-bob", request)
         for it in sorted(it for it in shown["t-bob"] if it.startswith(("resp", "conv"))):
             send("t-bob", get(f"/openai/v1/responses/{it}/input_items"))
             send("t-bob", get(f"/openai/v1/conversations/{it}/items"))
@@ -170,8 +188,36 @@ def test_no_tenant_reaches_anothers_state_with_any_id_that_it_has_seen(rig: Rig,
         before = len(store.uses)
         assert send("t-alice", post("/openai/v1/responses", previous_response_id=it)) == 200
         assert store.uses[before:] == [("t-alice", it[:-24])]
+        assert send_in_batch("t-alice", post("/openai/v1/responses", previous_response_id=it)) == 200
+        assert store.uses[-1] == ("t-alice", it[:-24])
     ports[:] = [sealing(rig, provider, secrets.token_hex(32), target="roomy").port]
     assert send("t-alice", get(f"/openai/v1/responses/{it}")) == 403
+
+
+@pytest.mark.parametrize(
+    ("body", "status", "words"),
+    [
+        (b'{"previous_response_id": "resp_1"}', 403, "previous_response_id"),
+        (b'{"model": "chat"}, "\\u0062ody": {"previous_response_id": "resp_1"}', 400, "duplicate field"),
+        (b'{"model": "chat"}, "Body": {"previous_response_id": "resp_1"}', 400, "duplicate field"),
+        (b'{"model": "chat"', 400, "one JSON object"),
+    ],
+)
+def test_a_refused_batch_names_its_line(rig: Rig, provider: Mock, body: bytes, status: int, words: str) -> None:
+    rig.gateway = sealing(rig, provider)
+    got = rig.send(batch_file(MAKERS[0].body, body))
+    message = got.json()["error"]["message"]
+    assert (got.status, "line 2 of the batch's file" in message, words in message) == (status, True, True), message
+    assert not provider.received
+
+
+def test_only_a_file_for_a_batch_is_read(rig: Rig, provider: Mock) -> None:
+    rig.gateway, call = sealing(rig, provider), b'{"previous_response_id": "resp_1"}'
+    for purpose in (b"batch-api", b"BATCH", "batch".encode("utf-16")):
+        assert rig.send(batch_file(call, purpose=purpose)).status == 403
+    for purpose in (b"fine-tune", b"user_data", b"t2a_async_input"):
+        rig.served(batch_file(call, purpose=purpose))
+    refused(rig.send(batch_file(call, purpose=b"evals").at("/openai/v1/files?purpose=batch")), 400)
 
 
 def test_the_items_of_a_conversation_keep_their_ids_if_those_are_the_tenants(rig: Rig, provider: Mock) -> None:

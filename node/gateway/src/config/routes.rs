@@ -51,17 +51,16 @@ pub(super) fn read(
     Ok(routes)
 }
 
-/// The calls of OpenAI's batches are in a file, which passes unread.
+/// The calls of OpenAI's batches are checked when their file is uploaded. A shared file may have come in any other way.
 fn warn_of_batches(table: &Table<'_>, route: &Route) {
     let allows = |start: &str| route.allows_path(&Method::POST, &format!("{start}batches"));
     if matches!(route.api, Api::OpenAi | Api::Azure)
-        && ["file_id", "previous_response_id"]
-            .iter()
-            .any(|it| route.seals(it))
+        && route.seals("previous_response_id")
+        && !route.seals("file_id")
         && STARTS.into_iter().any(allows)
     {
-        let warning = "the ids within a batch's file are not checked, so a tenant can read any response or file whose id it learns; \
-                       give batches a route and an upstream of another project, or allow them only among tenants that trust each other";
+        let warning = "files are shared, so a batch may run one whose calls were not checked, and read another tenant's responses; \
+                       remove \"file_id\" and the paths of files from `allow`";
         table
             .source
             .warn(&table.place_of("allow"), warning.to_owned());

@@ -123,7 +123,7 @@ fn fault_of(route: &Route, name: &str, value: &str, sends: bool) -> Option<&'sta
     } else if sends
         && (body::is_field(plain)
             || is_guarded()
-            || matches!(plain, "deployment" | "deploymentid" | "engine"))
+            || matches!(plain, "deployment" | "deploymentid" | "engine" | "purpose"))
     {
         Some("belongs into the body, where the gateway checks it")
     } else {

@@ -38,7 +38,10 @@ def openai(url: str, key: str) -> Iterator[Any]:
     yield client.moderations.create(input="Hello")
     yield client.audio.speech.create(model=MODEL, voice="alloy", input="Hello").text
     yield client.audio.transcriptions.create(model=MODEL, file=("a.wav", b"RIFF"))
-    batch = client.batches.create(input_file_id=file.id, endpoint="/v1/responses", completion_window="24h")
+    body = {"model": MODEL, "input": attached, "previous_response_id": first.id, "tools": tools}
+    line = json.dumps({"custom_id": "a", "method": "POST", "url": "/v1/responses", "body": body})
+    calls = client.files.create(file=("a.jsonl", f"{line}\n{line}\n".encode()), purpose="batch")
+    batch = client.batches.create(input_file_id=calls.id, endpoint="/v1/responses", completion_window="24h")
     yield from (batch, client.files.content(client.batches.retrieve(batch.id).output_file_id).text)
     yield from (*client.models.list(), client.files.delete(file.id), client.responses.delete(first.id))
 

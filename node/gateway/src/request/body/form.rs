@@ -2,7 +2,7 @@
 
 use super::rules::{Reader, is_backdrop};
 use super::schema::{Rule, Shape};
-use super::{Context, Facts};
+use super::{Context, Facts, batch};
 use crate::description::FieldClass;
 use crate::limits::{FORM_HEAD_BYTES_MAX, FORM_PARTS_MAX, JSON_NAME_BYTES_MAX};
 use crate::refusal::{Refusal, quoted};
@@ -21,14 +21,19 @@ pub(super) fn read(
         boundary_of(parameters).ok_or_else(|| invalid("its Content-Type has no valid boundary"))?;
     let mut reader = Reader::new(context, facts);
     let mut seen = 0_u64;
-    for at in parts_of(body, boundary)? {
-        let part = Part::read(body, at)?;
+    let parts = parts_of(body, boundary)?.into_iter();
+    let parts = Result::<Vec<_>, _>::from_iter(parts.map(|at| Part::read(body, at)))?;
+    let has_calls = context.sealer.is_some() && parts.iter().any(|it| it.announces_batch(body));
+    for part in parts {
         // Frameworks take `model[]` and `model[0]` for values of `model`.
         let start = part.name.split(['[', '.']).next().unwrap_or_default();
         let value = body.get(part.value.clone()).unwrap_or_default();
         let text = Some(value).filter(|it| it.len() <= JSON_NAME_BYTES_MAX);
         let text = text.and_then(|it| str::from_utf8(it).ok());
         guard(&mut reader, &part, value, text)?;
+        if has_calls && start.eq_ignore_ascii_case("file") {
+            batch::read(&mut reader, value, part.value.start)?;
+        }
         let Some((number, (name, rule))) = Shape::Top.find(start) else {
             continue;
         };
@@ -172,6 +177,16 @@ struct Part {
 }
 
 impl Part {
+    /// True if the part may say that the form's file is for a batch. The provider must run no other file as one.
+    fn announces_batch(&self, body: &[u8]) -> bool {
+        let value = body.get(self.value.clone()).unwrap_or_default();
+        // In another character set, other bytes could say the same.
+        let is_odd = |it: &u8| !it.is_ascii_alphanumeric() && !b"_-\"".contains(it);
+        let is_batch = |it: &[u8]| it.eq_ignore_ascii_case(b"batch");
+        self.name.to_ascii_lowercase().starts_with("purpose")
+            && (value.iter().any(is_odd) || value.windows(5).any(is_batch))
+    }
+
     fn read(body: &[u8], at: Range<usize>) -> Result<Part, Refusal> {
         let bytes = body.get(at.clone()).unwrap_or_default();
         let length = memmem::find(

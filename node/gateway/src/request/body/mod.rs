@@ -2,8 +2,9 @@
 //! without their seals.
 
 // `walk` goes through JSON and `form` through a form. Both look names up in `schema`, and `rules` says what each value means.
-// `guards` has the fields that the API's description names.
+// `guards` has the fields that the API's description names, and `batch` walks the calls within an uploaded file.
 // `opening` finds the start of a conversation on the way, and `edit` makes the changes.
+mod batch;
 mod edit;
 mod form;
 mod guards;
@@ -145,8 +146,8 @@ impl Output {
     }
 }
 
-/// Adds to the facts of a request's head what its body says as JSON or as a form. That of the API `http` and an uploaded file
-/// pass unread.
+/// Adds to the facts of a request's head what its body says as JSON or as a form. That of the API `http` passes unread, and so
+/// does an uploaded file unless it is a batch's.
 pub(super) fn read(
     context: Context<'_>,
     facts: Facts,
