@@ -176,7 +176,7 @@ def test_no_tenant_reaches_anothers_state_with_any_id_that_it_has_seen(rig: Rig,
         for it in stolen:
             for request in uses_of(draw.choice([it[:-24], it[:-24], it, it[:-24] + draw.choice(seals)])):
                 send("t-bob", request)
-                if request.path == "/openai/v1/responses" and draw.random() < 0.1:
+                if request.target == "/openai/v1/responses" and draw.random() < 0.1:
                     send_in_batch("t-bob", request)
         for it in sorted(it for it in shown["t-bob"] if it.startswith(("resp", "conv"))):
             send("t-bob", get(f"/openai/v1/responses/{it}/input_items"))
