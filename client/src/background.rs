@@ -75,7 +75,7 @@ struct Background {
 struct ShardJobs {
     waiting: VecDeque<BackgroundJob>,
     in_flight: usize,
-    /// How many jobs may be in flight, once the shard's window of asks was narrowed. Like that, it starts at one and grows by one
+    /// How many jobs may be in flight, once the shard's window of asks was narrowed. Like that, it starts at one and grows
     /// with each answer.
     window: Option<usize>,
     /// The narrowing at which it started.
@@ -255,7 +255,8 @@ impl Background {
                 self.jobs_taken = self.jobs_taken.saturating_sub(1);
                 if let Some(jobs) = self.jobs.get_mut(&shard) {
                     jobs.in_flight = jobs.in_flight.saturating_sub(1);
-                    let wider = jobs.window.map(|size| size + usize::from(delivered));
+                    let growth = || self.shared.shard_table.with(shard, |it| it.growth());
+                    let wider = (jobs.window).map(|size| size + usize::from(delivered) * growth());
                     jobs.window = wider.filter(|size| *size < JOBS_IN_FLIGHT_MAX);
                 }
                 self.start_jobs(shard);
