@@ -27,7 +27,7 @@ pub const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
 /// Silence of the leader after which a branch is cut off: about one election. Until then it defers what the leader would
 /// decide.
 pub const CUT_OFF_AFTER: Duration = Duration::from_secs(2);
-/// How long both give way to a commit that took longer: a few commits on the slowest disks.
+/// How long [`LEADER_WAIT_MAX`] gives way to a commit that took longer: a few commits on the slowest disks.
 pub const SLOW_LEADER_FOR: Duration = Duration::from_secs(15);
 /// Pause before a broken link is replaced, and before its asks return: a small part of an election.
 pub const RELINK_AFTER: Duration = Duration::from_millis(100);

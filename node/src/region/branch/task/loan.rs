@@ -41,15 +41,17 @@ impl Loan {
 }
 
 impl BranchTask {
-    /// Sends what is due.
-    pub(super) fn keep_loan(&mut self) {
-        // The position is also the cheapest sign that the leader is back.
-        let wants_position = self.loan.opening.is_some() || self.upstream.is_cut_off();
-        let is_paused = self.upstream.are_reports_paused();
-        if wants_position && !is_paused && !std::mem::replace(&mut self.loan.awaits_position, true)
-        {
+    /// Asks for the leader's position if the loan lacks it, or as the cheapest sign that the leader is there.
+    pub(super) fn seek_position(&mut self) {
+        let opens = self.loan.opening.is_some() && !self.upstream.are_reports_paused();
+        let is_wanted = opens || self.upstream.needs_probe();
+        if is_wanted && !std::mem::replace(&mut self.loan.awaits_position, true) {
             self.upstream.ask_position();
         }
+    }
+
+    /// Sends what is due.
+    pub(super) fn keep_loan(&mut self) {
         if self.loan.opening.is_some() {
             return;
         }
@@ -58,7 +60,7 @@ impl BranchTask {
             self.upstream
                 .send(&Operation::from(renew).into(), Purpose::ExtendLoan);
         }
-        if is_paused {
+        if self.upstream.are_reports_paused() {
             return;
         }
         for (id, report) in self.rules.reports(now) {

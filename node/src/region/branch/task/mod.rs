@@ -233,6 +233,7 @@ impl BranchTask {
             self.hand_in_debts(phase);
         }
         self.send_unreported();
+        self.seek_position();
         // Loan extensions are a second apart, and a node that stops may have time for only one. It should be the last.
         if phase != Phase::Ending || !self.calls.has_debts() || self.upstream.is_cut_off() {
             self.keep_loan();

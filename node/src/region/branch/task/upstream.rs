@@ -167,12 +167,21 @@ impl Upstream {
         self.round_trip
     }
 
-    /// True from [`CUT_OFF_AFTER`] without an answer, or longer on slow disks, until the next one.
+    /// True from [`CUT_OFF_AFTER`] without an answer until the next one.
     pub(super) fn is_cut_off(&self) -> bool {
         self.is_cut_off
     }
 
-    /// How long a commit may take, if one has lately outlasted the usual wait; otherwise zero, so that a cut is noticed soon.
+    /// True from a quarter of that time on. A request that needs no commit then tells a slow leader from one that is gone.
+    pub(super) fn needs_probe(&self) -> bool {
+        self.silent_for() >= CUT_OFF_AFTER / 4
+    }
+
+    fn silent_for(&self) -> Duration {
+        self.silent_since.map(|at| at.elapsed()).unwrap_or_default()
+    }
+
+    /// How long a commit may take, if one has lately outlasted the usual wait; otherwise zero.
     fn slow_commit(&self) -> Duration {
         self.slowness.get().unusual()
     }
@@ -318,8 +327,10 @@ impl Upstream {
         if let Purpose::WorkerRequest(request) = &purpose {
             self.deadlines.remove(&(request.answer_by, sequence));
         }
-        // A refusal needs no commit, and a burst of them would shorten the reply windows just when grants are slow.
-        if !reply.is_overloaded() {
+        // Refusals and probes need no commit, and would shorten the reply windows just when grants are slow.
+        if let Reply::Position(_) = reply {
+            self.round_trip = sent_at.elapsed().max(self.round_trip);
+        } else if !reply.is_overloaded() {
             self.round_trip = sent_at.elapsed().max(self.round_trip / 8 * 7);
         }
         if matches!(reply, Reply::Answer(_) | Reply::Lent(_)) {
@@ -365,10 +376,8 @@ impl Upstream {
 
     /// Judges the leader's silence, and sends retries again.
     pub(super) fn tick(&mut self) {
-        let silent_for = self.silent_since.map(|at| at.elapsed()).unwrap_or_default();
-        if silent_for >= CUT_OFF_AFTER.max(self.slow_commit())
-            && !std::mem::replace(&mut self.is_cut_off, true)
-        {
+        let silent_for = self.silent_for();
+        if silent_for >= CUT_OFF_AFTER && !std::mem::replace(&mut self.is_cut_off, true) {
             self.branches.metrics.cut_off.inc();
             tracing::warn!(target: LOG, target_name = %self.target, "this branch is cut off from the target's home");
         }
