@@ -218,6 +218,8 @@ def test_only_a_file_for_a_batch_is_read(rig: Rig, provider: Mock) -> None:
     for purpose in (b"fine-tune", b"user_data", b"t2a_async_input"):
         rig.served(batch_file(call, purpose=purpose))
     refused(rig.send(batch_file(call, purpose=b"evals").at("/openai/v1/files?purpose=batch")), 400)
+    for kind in ("multipart/form-data; boundary=b; x=\u00e9", "multipart/mixed; boundary=b"):
+        refused(rig.send(batch_file(call).plus({"content-type": kind})), 400)
 
 
 def test_the_items_of_a_conversation_keep_their_ids_if_those_are_the_tenants(rig: Rig, provider: Mock) -> None:

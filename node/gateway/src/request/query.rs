@@ -123,7 +123,8 @@ fn fault_of(route: &Route, name: &str, value: &str, sends: bool) -> Option<&'sta
     } else if sends
         && (body::is_field(plain)
             || is_guarded()
-            || matches!(plain, "deployment" | "deploymentid" | "engine" | "purpose"))
+            || matches!(plain, "deployment" | "deploymentid" | "engine")
+            || (plain == "purpose" && route.seals("file_id")))
     {
         Some("belongs into the body, where the gateway checks it")
     } else {

@@ -187,6 +187,14 @@ pub(super) fn read(
             && (kind != "application/json" || path.starts_with("/upload/"))
     };
     if is_other && is_upload() {
+        // A provider may take it for a form all the same, and that for the file of a batch.
+        let mut types = parts.headers.get_all(CONTENT_TYPE).iter();
+        let is_form = |it: &[u8]| it.eq_ignore_ascii_case(b"multipart");
+        if route.seals("file_id") && types.any(|it| it.as_bytes().windows(9).any(is_form)) {
+            return Err(Refusal::malformed(
+                "a form needs exactly one Content-Type, multipart/form-data, in ASCII",
+            ));
+        }
         return Ok(facts);
     }
     let mut facts = walk::read(context, facts, body)?;

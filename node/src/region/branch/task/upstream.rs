@@ -129,7 +129,7 @@ pub(super) struct Upstream {
     events: VecDeque<Event>,
     /// The requests to send again, each with the earliest time for that.
     postponed: VecDeque<(Instant, RetriedRequest)>,
-    /// Until when reports and requests for the position wait, because the leader has refused one for overload.
+    /// Until when reports and the opening of the loan wait, because the leader has refused one for overload.
     reports_paused_until: Instant,
     /// The longest of the recent ones.
     round_trip: Duration,
@@ -228,7 +228,7 @@ impl Upstream {
         }
     }
 
-    /// Holds back reports and requests for the position, which each tick would otherwise send again.
+    /// Holds back reports and the opening of the loan, which each tick would otherwise send again.
     pub(super) fn pause_reports(&mut self, pause: Duration) {
         self.reports_paused_until = self.reports_paused_until.max(Instant::now() + pause);
     }
