@@ -11,7 +11,7 @@ use crate::limits::{
 use crate::lock::lock;
 use crate::outage::liveness;
 use crate::outage::ungated::Batch;
-use crate::routing::shard_table::{Probe, ProbeResult, ShardKey};
+use crate::routing::shard_table::{Probe, ProbeResult, ShardKey, ShardRecord};
 use crate::shared::{Destination, Shared, follow_hints};
 use crate::transport::connections::Try;
 use crate::transport::failure::{Cause, Failure, Silence};
@@ -75,8 +75,8 @@ struct Background {
 struct ShardJobs {
     waiting: VecDeque<BackgroundJob>,
     in_flight: usize,
-    /// How many jobs may be in flight, once the shard's window of asks was narrowed. Like that, it starts at one and grows
-    /// with each answer.
+    /// How many jobs may be in flight, once the shard's window of asks was narrowed. Like that, it starts at one and grows by one
+    /// with each answer. Slow disks lift it: they refuse hasty asks so often that it would stay at one.
     window: Option<usize>,
     /// The narrowing at which it started.
     narrowings: u64,
@@ -236,11 +236,12 @@ impl Background {
         let Some(jobs) = self.jobs.get_mut(&shard) else {
             return;
         };
-        if let Some(narrowings) = (self.shared.shard_table).with(shard, |it| it.window.narrowings())
-            && narrowings != jobs.narrowings
-        {
+        let state = |it: &mut ShardRecord| (it.window.narrowings(), it.growth() > 1);
+        let (narrowings, is_slow) = self.shared.shard_table.with(shard, state);
+        if let Some(narrowings) = narrowings.filter(|it| *it != jobs.narrowings) {
             (jobs.window, jobs.narrowings) = (Some(1), narrowings);
         }
+        jobs.window.take_if(|_| is_slow);
         while jobs.in_flight < jobs.window.unwrap_or(JOBS_IN_FLIGHT_MAX)
             && let Some(job) = jobs.waiting.pop_front()
         {
@@ -255,8 +256,7 @@ impl Background {
                 self.jobs_taken = self.jobs_taken.saturating_sub(1);
                 if let Some(jobs) = self.jobs.get_mut(&shard) {
                     jobs.in_flight = jobs.in_flight.saturating_sub(1);
-                    let growth = || self.shared.shard_table.with(shard, |it| it.growth());
-                    let wider = (jobs.window).map(|size| size + usize::from(delivered) * growth());
+                    let wider = jobs.window.map(|size| size + usize::from(delivered));
                     jobs.window = wider.filter(|size| *size < JOBS_IN_FLIGHT_MAX);
                 }
                 self.start_jobs(shard);
