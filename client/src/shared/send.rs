@@ -45,6 +45,12 @@ impl Shared {
         Ok(timed.answer)
     }
 
+    /// Updates routes and circuit breakers after the decision of an ask that came `now`.
+    pub(crate) fn note_decision(&self, shard: ShardKey, address: &Address, now: Instant) {
+        self.answered(address, true);
+        self.shard_table.decided(shard, now);
+    }
+
     /// Updates the circuit breaker after a failure that was [judged](Shared::judge).
     pub(crate) fn note_failure(&self, shard: ShardKey, failure: &Failure) {
         let now = Instant::now();
@@ -108,7 +114,7 @@ impl Shared {
         }
     }
 
-    pub(crate) fn answered(&self, address: &Address, has_committed: bool) {
+    fn answered(&self, address: &Address, has_committed: bool) {
         let mut routes = lock(&self.routes);
         routes.answered(address);
         let wants_routes = has_committed && routes.committed(address);
