@@ -215,7 +215,7 @@ def test_only_a_file_for_a_batch_is_read(rig: Rig, provider: Mock) -> None:
     rig.gateway, call = sealing(rig, provider), b'{"previous_response_id": "resp_1"}'
     for purpose in (b"batch-api", b"BATCH", "batch".encode("utf-16")):
         assert rig.send(batch_file(call, purpose=purpose)).status == 403
-    for purpose in (b"fine-tune", b"user_data", b"t2a_async_input"):
+    for purpose in (b"fine-tune", b"user_data", b"t2a_async_input", b"fine-tune.v2 "):
         rig.served(batch_file(call, purpose=purpose))
     refused(rig.send(batch_file(call, purpose=b"evals").at("/openai/v1/files?purpose=batch")), 400)
     for kind in ("multipart/form-data; boundary=b; x=\u00e9", "multipart/mixed; boundary=b"):
