@@ -217,9 +217,12 @@ impl Election {
         let candidate = candidate(request.vote);
         let backed = self.backed();
         let (hears_leader, crossing) = (self.hears_leader(), self.round_trip());
+        // A node of version 1.1 asks again before its votes can arrive, and would hold up the others for ever. A newer one does so
+        // only when its election is over, as after a restart, and waiting for that would be in vain.
+        let is_hasty = !self.0.latencies.are_told_by(candidate);
         let mut ballot = self.ballot();
-        // A node of version 1.1 asks again before its votes can arrive, and would hold up the others for ever.
-        let gives_up = ballot.vote.map(self::candidate) == Some(candidate)
+        let gives_up = is_hasty
+            && ballot.vote.map(self::candidate) == Some(candidate)
             && !ballot.pre_voted.contains(&candidate);
         let crosses = |at: Instant| at.elapsed() < crossing || ballot.asked.contains(&candidate);
         let has_rival = match ballot.claim.filter(|(at, _)| crosses(*at)) {
