@@ -11,7 +11,7 @@ use crate::limits::{
 use crate::lock::lock;
 use crate::outage::liveness;
 use crate::outage::ungated::Batch;
-use crate::routing::shard_table::{Probe, ProbeResult, ShardKey};
+use crate::routing::shard_table::{Probe, ProbeResult, ShardKey, ShardRecord};
 use crate::shared::{Destination, Shared, follow_hints};
 use crate::transport::connections::Try;
 use crate::transport::failure::{Cause, Failure, Silence};
@@ -76,7 +76,7 @@ struct ShardJobs {
     waiting: VecDeque<BackgroundJob>,
     in_flight: usize,
     /// How many jobs may be in flight, once the shard's window of asks was narrowed. Like that, it starts at one and grows by one
-    /// with each answer.
+    /// with each answer. Slow disks lift it: they refuse hasty asks so often that it would stay at one.
     window: Option<usize>,
     /// The narrowing at which it started.
     narrowings: u64,
@@ -236,12 +236,13 @@ impl Background {
         let Some(jobs) = self.jobs.get_mut(&shard) else {
             return;
         };
-        if let Some(narrowings) = (self.shared.shard_table).with(shard, |it| it.window.narrowings())
-            && narrowings != jobs.narrowings
-        {
+        let state = |it: &mut ShardRecord| (it.window.narrowings(), it.growth() > 1);
+        let (narrowings, is_slow) = self.shared.shard_table.with(shard, state);
+        if let Some(narrowings) = narrowings.filter(|it| *it != jobs.narrowings) {
             (jobs.window, jobs.narrowings) = (Some(1), narrowings);
         }
-        while jobs.in_flight < jobs.window.unwrap_or(JOBS_IN_FLIGHT_MAX)
+        let window = jobs.window.filter(|_| !is_slow);
+        while jobs.in_flight < window.unwrap_or(JOBS_IN_FLIGHT_MAX)
             && let Some(job) = jobs.waiting.pop_front()
         {
             jobs.in_flight += 1;

@@ -23,7 +23,7 @@ pub(crate) struct Latency {
     timed_out_ns: u64,
     /// True if a timeout since the last answer is known to mean that the shard is slow, and not that it is gone.
     is_slow: bool,
-    slowness: Slowness,
+    pub(crate) slowness: Slowness,
     /// The round trip to a node, if it was measured since the last answer; or zero.
     round_trip_ns: u64,
     /// The time that a branch last said an ask needs if it goes to the leader, or zero. Answers from its block say
@@ -174,9 +174,7 @@ impl Latency {
     }
 
     fn shortest_ns(&self) -> u64 {
-        self.sorted_us
-            .first()
-            .map_or(0, |us| u64::from(*us) * 1_000)
+        u64::from(self.sorted_us.first().copied().unwrap_or(0)) * 1_000
     }
 
     /// The longest sample, apart from outliers. `None` if there is none.

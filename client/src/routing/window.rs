@@ -2,8 +2,8 @@
 //! clock.
 //!
 //! The window is normally *open*: every call asks at once. Trouble narrows it to one ask, and each decision widens it by one, so
-//! that it doubles with every round trip, as in TCP's slow start (RFC 5681). Calls that do not fit wait in line. They have no
-//! timers and send nothing, so the load on the cluster does not depend on how many they are.
+//! that it doubles with every round trip, as in TCP's slow start (RFC 5681); on slow disks it grows faster. Calls that do not fit
+//! wait in line. They have no timers and send nothing, so the load on the cluster does not depend on how many they are.
 
 use crate::limits::{
     ASK_SLOT_MAX, BACKOFF_MIN, OVERLOAD_BACKOFF_MAX, PLACED_PAUSE_MAX, RETRY_IN_MAX,
@@ -62,6 +62,8 @@ pub(crate) struct Window<W> {
     pauses_in_a_row: u32,
     /// True if the shard was overloaded or slow since the window was last open.
     pub(crate) is_strained: bool,
+    /// True if a node has named a pause since then.
+    pub(crate) was_refused: bool,
     /// True if a branch may decide some asks while others go unanswered, so that those must not hold them up.
     has_branches: bool,
     /// The window does not open before this.
@@ -89,6 +91,7 @@ impl<W> Window<W> {
             pauses: Pauses::default(),
             pauses_in_a_row: 0,
             is_strained: false,
+            was_refused: false,
             has_branches,
             kept_until: None,
             narrowings: 0,
@@ -154,6 +157,7 @@ impl<W> Window<W> {
         jitter: u32,
         now: Instant,
     ) -> Option<Instant> {
+        self.was_refused |= named.is_some();
         let named = named.unwrap_or_default().min(RETRY_IN_MAX);
         if self.pauses.end_for(standing, now).is_some() {
             // Asks that were under way together are refused together.
@@ -197,9 +201,9 @@ impl<W> Window<W> {
     }
 
     /// Records a decision. One that comes during a pause is from before it, and says nothing about the time after.
-    pub(crate) fn widen(&mut self, now: Instant) {
+    pub(crate) fn widen(&mut self, by: usize, now: Instant) {
         if self.pauses.end_for(Standing::New, now).is_none() {
-            self.size = self.size.map(|size| size.saturating_add(1));
+            self.size = self.size.map(|size| size.saturating_add(by));
             self.pauses_in_a_row = 0;
         }
     }
@@ -218,7 +222,7 @@ impl<W> Window<W> {
     /// Lets all calls ask.
     pub(crate) fn open(&mut self) {
         (self.size, self.search, self.pauses) = (None, None, Pauses::default());
-        (self.is_strained, self.pauses_in_a_row) = (false, 0);
+        (self.is_strained, self.was_refused, self.pauses_in_a_row) = (false, false, 0);
         self.slots.clear();
     }
 
@@ -301,7 +305,7 @@ mod tests {
         let rounds = [(); 8].map(|()| {
             let calls = admitted(&mut window, now);
             for call in &calls {
-                window.widen(now);
+                window.widen(1, now);
                 window.leave(ranks[*call]);
             }
             calls.len()
@@ -320,14 +324,14 @@ mod tests {
         let mut pause_ms = |window: &mut Window<usize>, named_ms| {
             let until = window.refused(New, Some(MS * named_ms), 0, now).unwrap();
             assert_eq!(window.refused(New, Some(MS * named_ms), 0, now), None);
-            window.widen(now);
+            window.widen(1, now);
             assert_eq!(window.size, Some(1));
             let pause = until - std::mem::replace(&mut now, until);
             (pause.as_millis(), now)
         };
         let pauses = [200, 200, 200, 200, 3_000].map(|ms| pause_ms(&mut window, ms));
         assert_eq!(pauses.map(|it| it.0), [200, 400, 800, 1_000, 3_000]);
-        window.widen(pauses[4].1);
+        window.widen(1, pauses[4].1);
         assert_eq!(pause_ms(&mut window, 200).0, 200);
     }
 

@@ -35,6 +35,7 @@ impl Shared {
         for other in (0..self.shards().unwrap_or(0)).map(|it| Some(ShardId(it))) {
             if self.node_serving::<Ask>(other) == *node {
                 (self.shard_table).update(other, now, |it| it.window.pause(standing, until, now));
+                (self.shard_table).with(other, |it| it.window.was_refused = true);
             }
         }
     }

@@ -45,12 +45,6 @@ impl Shared {
         Ok(timed.answer)
     }
 
-    /// Updates routes and circuit breakers after the decision of an ask that came `now`.
-    pub(crate) fn note_decision(&self, shard: ShardKey, address: &Address, now: Instant) {
-        self.answered(address, true);
-        self.shard_table.decided(shard, now);
-    }
-
     /// Updates the circuit breaker after a failure that was [judged](Shared::judge).
     pub(crate) fn note_failure(&self, shard: ShardKey, failure: &Failure) {
         let now = Instant::now();
@@ -114,7 +108,7 @@ impl Shared {
         }
     }
 
-    fn answered(&self, address: &Address, has_committed: bool) {
+    pub(crate) fn answered(&self, address: &Address, has_committed: bool) {
         let mut routes = lock(&self.routes);
         routes.answered(address);
         let wants_routes = has_committed && routes.committed(address);

@@ -20,6 +20,9 @@ pub(super) const LIBRARY: &str = "library";
 /// How long the provider takes for a call.
 const CALL: Duration = Duration::from_millis(200);
 const CALLERS_PER_HOST: usize = 2;
+/// The callers of a crowd, who share one client as those of a gateway do, and how long each of their calls takes.
+const CROWD: usize = 300;
+const CALL_IN_CROWD: Duration = Duration::from_secs(6);
 
 /// What the callers of one host have got.
 #[derive(Clone, Copy, Debug, Default)]
@@ -100,6 +103,42 @@ impl Callers {
     }
 }
 
+/// Since when each caller of a crowd has been waiting, if it is.
+#[derive(Clone, Default)]
+pub(super) struct Crowd(Rc<RefCell<BTreeMap<usize, Duration>>>);
+
+impl Crowd {
+    pub(super) fn start(&self, sim: &mut Sim<'_>, cluster: &Cluster) {
+        let (crowd, options) = (self.clone(), cluster.client_options());
+        sim.client("crowd", async move {
+            let client = Client::new(options)?;
+            for number in 0..CROWD {
+                spawn_local(crowd.clone().call(number, client.clone()));
+                sleep(CALL_IN_CROWD / CROWD as u32).await;
+            }
+            std::future::pending().await
+        });
+    }
+
+    /// When the longest wait began.
+    pub(super) fn waits_since(&self) -> Option<Duration> {
+        self.0.borrow().values().copied().min()
+    }
+
+    async fn call(self, number: usize, client: Client) {
+        let call = Call::new(TARGET, "acme", &policy().priorities[0].name).cost("requests", 1);
+        loop {
+            let now = turmoil::sim_elapsed().unwrap();
+            self.0.borrow_mut().insert(number, now);
+            let guard = client.admit_wait(&call).await.unwrap();
+            assert!(!guard.is_ungated());
+            self.0.borrow_mut().remove(&number);
+            sleep(CALL_IN_CROWD).await;
+            spawn_local(guard.settle(Outcome::Ok, [("requests", 1)]));
+        }
+    }
+}
+
 async fn put(client: &Client, target: &str) -> turmoil::Result {
     let mut policy = policy();
     // No reply window is longer than a period.
@@ -108,11 +147,12 @@ async fn put(client: &Client, target: &str) -> turmoil::Result {
     Ok(())
 }
 
-/// Starts callers of a target of their own, which give each call up early, and stop after `time`. Returns the target's open grants
-/// from then on.
+/// Starts callers of a target of their own, which give each call up early, and stop after `time`. So many are `patient` for a few
+/// seconds. Returns the target's open grants from then on.
 pub(super) fn start_hasty(
     sim: &mut Sim<'_>,
     cluster: &Cluster,
+    patient: usize,
     time: Duration,
 ) -> Rc<Cell<Option<u64>>> {
     const OWN: &str = "api/hasty";
@@ -146,8 +186,7 @@ pub(super) fn start_hasty(
                 sleep(CALL).await;
             }
         };
-        let patient = || caller(true);
-        tokio::join!(patient(), patient(), patient(), patient(), caller(false));
+        futures::future::join_all((0..=patient).map(|it| caller(it < patient))).await;
         loop {
             seen.set(client.get_target(OWN).await.ok().map(|it| it.grants));
             sleep(CALL).await;

@@ -5,7 +5,7 @@
 
 mod callers;
 
-use callers::{Callers, LIBRARY, TARGET};
+use callers::{Callers, Crowd, LIBRARY, TARGET};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use turmoil::Sim;
+use weir_admission::limits::HEARTBEAT_TTL;
 use weir_admission::{Operation, ShardId, SystemOperation};
 use weir_chaos::sim::{Cluster, ClusterOptions, Conditions, NodeId};
 use weir_raft::catalog::GroupId;
@@ -62,6 +63,8 @@ struct Case {
     victim: NodeId,
     /// True if one node is in another region, so that all nodes ask as branches for their HTTP callers.
     spans_regions: bool,
+    /// True if a further client has hundreds of callers.
+    has_crowd: bool,
     /// The time from the slowdown to the blow.
     blow_after: Duration,
 }
@@ -94,6 +97,7 @@ impl Case {
             blow: *blows.choose(rng).unwrap(),
             victim: NodeId(rng.random_range(1..=nodes)),
             spans_regions: seed % 4 == 3,
+            has_crowd: seed % 4 == 1,
             blow_after,
         }
     }
@@ -128,6 +132,7 @@ struct Run<'a> {
     cluster: Cluster,
     seen: Arc<Mutex<Seen>>,
     callers: Callers,
+    crowd: Crowd,
     rng: StdRng,
     /// The links that hold back their messages, and until when.
     held: BTreeMap<[NodeId; 2], Duration>,
@@ -165,6 +170,7 @@ impl Run<'_> {
         }
         let mut run = Run {
             callers: Callers::start(&mut sim, &cluster),
+            crowd: Crowd::default(),
             rng: StdRng::seed_from_u64(case.seed),
             held: BTreeMap::new(),
             is_lossy: false,
@@ -175,6 +181,9 @@ impl Run<'_> {
             seen: Arc::default(),
         };
         assert!(run.within(BALANCED_WITHIN, Run::is_balanced), "{case:?}");
+        if case.has_crowd {
+            run.crowd.start(&mut run.sim, &run.cluster);
+        }
         run.pass(4 * SECOND);
         run
     }
@@ -337,6 +346,11 @@ impl Run<'_> {
                     return breach(format!("the callers at {at:?} have {tally:?}"));
                 }
             }
+            if let Some(since) = self.crowd.waits_since()
+                && now > since.max(struck) + case.served_within()
+            {
+                return breach("a caller of the crowd still waits".to_owned());
+            }
         }
         Ok(())
     }
@@ -496,7 +510,7 @@ fn callers_that_give_up_on_a_slow_cluster_leave_no_grant_behind() {
     for kill_after_s in [2, 4, 7, 10, 13, 1_000] {
         // Two elections in a row take longer than a client usually retries.
         let (mut run, mut kills) = (Run::quick(5), 0..2);
-        let open_grants = callers::start_hasty(&mut run.sim, &run.cluster, 30 * SECOND);
+        let open_grants = callers::start_hasty(&mut run.sim, &run.cluster, 4, 30 * SECOND);
         run.pass(2 * SECOND);
         run.set_speed(slowest_disks(), 2 * TICK);
         for second in 0..35 {
@@ -512,6 +526,18 @@ fn callers_that_give_up_on_a_slow_cluster_leave_no_grant_behind() {
         run.pass(20 * SECOND);
         assert_eq!(open_grants.get(), Some(0), "{kill_after_s}");
     }
+}
+
+/// A gateway's grant is billed at an estimate if its cancel takes longer than that.
+#[test]
+fn a_crowd_that_gives_up_returns_its_grants_before_their_heartbeats_are_missed() {
+    let mut run = Run::quick(3);
+    let open_grants = callers::start_hasty(&mut run.sim, &run.cluster, 50, 6 * SECOND);
+    run.pass(2 * SECOND);
+    run.set_speed(slowest_disks(), 2 * TICK);
+    let ttl = Duration::from_micros(HEARTBEAT_TTL);
+    run.pass(ttl);
+    assert_eq!(open_grants.get(), Some(0));
 }
 
 #[test]
@@ -544,6 +570,28 @@ fn a_branch_does_not_take_a_slow_leader_for_a_cut() {
     // Its next request may be a second off.
     run.pass(3 * SECOND + 4 * LOOK_EVERY);
     assert_eq!(cuts(), 1);
+}
+
+#[test]
+fn nobody_waits_for_the_election_of_a_candidate_that_has_restarted() {
+    let mut run = Run::quick(3);
+    let (leader, followers) = run.leader_and_followers();
+    let positions = |run: &Run<'_>, node| {
+        let positions = run.cluster.inspect(node, ShardId(0), Group::positions);
+        positions.unwrap()
+    };
+    run.set_speed(slowest_disks(), 2 * TICK);
+    run.pass(8 * SECOND);
+    let term = positions(&run, leader).term;
+    run.cluster.kill(&mut run.sim, leader);
+    let have_voted = |run: &Run<'_>| followers.iter().all(|it| positions(run, *it).term > term);
+    assert!(run.within(18 * SECOND, have_voted));
+    let campaigns = |it: &&NodeId| positions(&run, **it).role != Role::Follower;
+    let candidate = *followers.iter().find(campaigns).unwrap();
+    run.set_speed(Conditions::default(), 2 * TICK);
+    run.cluster.restart(&mut run.sim, candidate);
+    run.pass(LOOK_EVERY);
+    assert!(run.within(5 * SECOND, |it| it.term(ShardId(0), term).is_some()));
 }
 
 fn slowest_disks() -> Conditions {

@@ -162,14 +162,9 @@ impl AttemptDriver {
         shared.note_failure(shard, &failure);
         shared.ask_failed(shard, node, &failure);
         let is_refused = matches!(failure.cause, Cause::Overloaded | Cause::Expired);
-        let was_too_slow = matches!(failure.cause, Cause::Silent(_) | Cause::Crowd(_))
-            && asked_at.elapsed() >= timeout;
-        if was_too_slow
-            || matches!(
-                failure.cause,
-                Cause::Silent(Silence::Timeout) | Cause::Expired
-            )
-        {
+        let timed_out = [Cause::Silent(Silence::Timeout), Cause::Expired].contains(&failure.cause);
+        let is_silent = matches!(failure.cause, Cause::Silent(_) | Cause::Crowd(_));
+        if timed_out || (is_silent && asked_at.elapsed() >= timeout) {
             (shared.shard_table).latency(shard, |it| it.timed_out(timeout));
         }
         if let Some(straggler) = &straggler {
@@ -221,13 +216,14 @@ impl AttemptDriver {
     ) -> Step {
         let (shard, asked_at, answer) = (decision.shard, timed.handed_at, timed.answer);
         let received_at = Moment::now();
-        (self.owner.shared).note_decision(shard, node, received_at.instant());
         let took = received_at.at_most_since(asked_at);
         let shard_table = &self.owner.shared.shard_table;
         let sample = shard_table.latency(shard, |it| {
             it.home_within(Duration::from_micros(answer.home_within_us));
             it.answered(took)
         });
+        self.owner.shared.answered(node, true);
+        shard_table.decided(shard, received_at.instant());
         self.owner.note_policy(&self.call, answer.policy_version);
         if let Some(decision) = &answer.decision {
             self.note_decision(decision, asked_at.instant());

@@ -28,6 +28,12 @@ pub(crate) enum ProbeResult {
 }
 
 impl ShardRecord {
+    /// By how much an answer widens a narrow window. Slow disks take no longer for many requests than for one; a busy node does.
+    pub(crate) fn growth(&self) -> usize {
+        let slow_s = self.latency.slowness.unusual().as_secs() as usize;
+        1 + 2 * slow_s * usize::from(!self.window.was_refused)
+    }
+
     /// Records an answer that has ended an outage, or has come while the window is narrow.
     #[cold]
     fn recover(&mut self, ended: Option<EndedOutage>, widens: bool, now: Instant) {
@@ -37,7 +43,7 @@ impl ShardRecord {
             // One fetch of the routes serves all calls.
             self.window.open();
         } else if widens {
-            self.window.widen(now);
+            self.window.widen(self.growth(), now);
         }
     }
 }
@@ -194,6 +200,22 @@ mod tests {
     use crate::routing::window::Standing;
     use std::sync::Arc;
     use tokio::sync::oneshot::error::TryRecvError;
+
+    #[test]
+    fn slow_answers_widen_the_window_faster_unless_a_node_is_overloaded() {
+        let (now, key) = (Instant::now(), Some(weir_admission::ShardId(0)));
+        let rng = Arc::new(ClientRng::new(Some(1)));
+        let shards = ShardTable::new(&Options::new(["a:1"]), rng, now);
+        let growth_after = |took_ms| {
+            shards.latency(key, |it| it.answered(Duration::from_millis(took_ms)));
+            shards.with(key, |it| it.growth())
+        };
+        assert_eq!([5, 600, 3_000, 5].map(growth_after), [1, 1, 15, 1]);
+        shards.refused(key, Standing::New, Some(Duration::from_millis(100)), now);
+        assert_eq!(growth_after(3_000), 1);
+        shards.with(key, |it| it.window.open());
+        assert_eq!(growth_after(3_000), 15);
+    }
 
     #[test]
     fn an_outage_releases_the_calls_in_line_and_after_its_probes_one_call_asks() {
