@@ -181,7 +181,7 @@ impl Part {
     fn announces_batch(&self, body: &[u8]) -> bool {
         let value = body.get(self.value.clone()).unwrap_or_default();
         // In another character set, other bytes could say the same.
-        let is_odd = |it: &u8| !matches!(it, b'\t'..=b'\r' | b' '..=b'~') || *it == b'+';
+        let is_odd = |it: &u8| !matches!(it, b'\t'..=b'\r' | b' '..=b'~') || b"+~\\".contains(it);
         let is_batch = |it: &[u8]| it.eq_ignore_ascii_case(b"batch");
         self.name.to_ascii_lowercase().starts_with("purpose")
             && (value.iter().any(is_odd) || value.windows(5).any(is_batch))
