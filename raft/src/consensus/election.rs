@@ -7,7 +7,7 @@
 //! pre-vote or its vote, which may be itself. For as long as the next step of that election can take, it neither asks for pre-votes
 //! nor gives one to anybody else. That time follows the measured [latency](super::latency), and grows with each term that
 //! commits nothing. In the first term of an election on a healthy cluster, it is shorter than the election timeout. A candidate that
-//! can no longer win stops backing itself at once, whereas its voters wait out that time.
+//! can no longer win stops backing itself at once, whereas its voters wait out that time, unless it has restarted.
 //!
 //! Votes are never refused here, so none of this bears on safety.
 
@@ -57,6 +57,8 @@ struct Ballot {
     awaits_request: bool,
     /// The vote that a candidate has requested, unless the core has refused it.
     requested: Option<Vote>,
+    /// The last candidate to have requested one, and the number of its process's run.
+    requester: Option<(NodeId, u64)>,
     /// Those who have got a pre-vote in this term. Each is backed once, or one that cannot win would hold up the others for ever.
     pre_voted: BTreeSet<NodeId>,
     /// The last request for pre-votes that this node has sent or granted, and when, until an election follows it.
@@ -85,8 +87,8 @@ impl Ballot {
         self.vote = Some(vote);
     }
 
-    fn request(&mut self, vote: Vote) {
-        self.requested = Some(vote);
+    fn request(&mut self, vote: Vote, run: u64) {
+        (self.requested, self.requester) = (Some(vote), Some((candidate(vote), run)));
         self.awaits_request &= self.backed.is_none_or(|it| it.0 != candidate(vote));
     }
 }
@@ -146,14 +148,15 @@ impl Election {
         drop(self.ballot());
     }
 
-    /// Awaits the core's `answer` to a request for a `vote`, and backs the candidate if it is granted. The core shows its new vote
-    /// before it has stored it and answers.
+    /// Awaits the core's `answer` to a request for a `vote` from this `run` of its candidate, and backs that if it is granted. The
+    /// core shows its new vote before it has stored it and answers.
     pub(crate) async fn decide<E>(
         &self,
         vote: Vote,
+        run: u64,
         answer: impl Future<Output = Result<VoteResponse, E>>,
     ) -> Result<VoteResponse, E> {
-        self.ballot().request(vote);
+        self.ballot().request(vote, run);
         let answer = answer.await?;
         if answer.vote_granted {
             self.back(candidate(vote));
@@ -212,17 +215,20 @@ impl Election {
         Some(Asking(self, to))
     }
 
-    /// Decides whether a pre-vote that the core would grant is granted, and backs its candidate if so.
-    pub(crate) fn grant(&self, request: &VoteRequest) -> bool {
+    /// Decides whether a pre-vote that the core would grant is granted to this `run` of its candidate, and backs that if so.
+    pub(crate) fn grant(&self, request: &VoteRequest, run: u64) -> bool {
         let candidate = candidate(request.vote);
         let backed = self.backed();
         let (hears_leader, crossing) = (self.hears_leader(), self.round_trip());
-        // A node of version 1.1 asks again before its votes can arrive, and would hold up the others for ever. A newer one does so
-        // only when its election is over, as after a restart, and waiting for that would be in vain.
-        let is_hasty = !self.0.latencies.are_told_by(candidate);
         let mut ballot = self.ballot();
-        let gives_up = is_hasty
-            && ballot.vote.map(self::candidate) == Some(candidate)
+        // A restart has ended the candidate's election. All may campaign now, so that a node which keeps crashing is not always first.
+        let has_restarted = (ballot.requester).is_some_and(|it| it.0 == candidate && it.1 != run);
+        if has_restarted && backed == Some(candidate) && !ballot.awaits_request {
+            ballot.backed = None;
+            return false;
+        }
+        // A node of version 1.1 asks again before its votes can arrive, and would hold up the others for ever.
+        let gives_up = ballot.vote.map(self::candidate) == Some(candidate)
             && !ballot.pre_voted.contains(&candidate);
         let crosses = |at: Instant| at.elapsed() < crossing || ballot.asked.contains(&candidate);
         let has_rival = match ballot.claim.filter(|(at, _)| crosses(*at)) {

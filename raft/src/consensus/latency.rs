@@ -99,11 +99,6 @@ impl Latencies {
         });
     }
 
-    /// True if a peer tells what it has measured, and so gives its own elections the time that they need.
-    pub(crate) fn are_told_by(&self, peer: NodeId) -> bool {
-        self.lock().get(&peer).is_some_and(|it| it.told.is_some())
-    }
-
     /// A peer has not answered, or is no longer one.
     pub(crate) fn forget(&self, peer: NodeId) {
         self.change(|peers| drop(peers.remove(&peer)));

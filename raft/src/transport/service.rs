@@ -216,7 +216,8 @@ impl PeerService for PeerHandler {
             Some(refusal) => refusal,
             None => {
                 let (election, raft) = (group.election(), group.raft());
-                (election.decide(vote.vote, raft.vote(vote)).await).map_err(stopped)?
+                let run = request.get_ref().run;
+                (election.decide(vote.vote, run, raft.vote(vote)).await).map_err(stopped)?
             }
         };
         self.answer(request.get_ref(), &answer)
@@ -228,7 +229,8 @@ impl PeerService for PeerHandler {
             Some(refusal) => refusal,
             None => group.raft().pre_vote(vote.clone()).await.map_err(stopped)?,
         };
-        answer.vote_granted = answer.vote_granted && group.election().grant(&vote);
+        let run = request.get_ref().run;
+        answer.vote_granted = answer.vote_granted && group.election().grant(&vote, run);
         self.answer(request.get_ref(), &answer)
     }
 

@@ -536,7 +536,9 @@ fn a_crowd_that_gives_up_returns_its_grants_before_their_heartbeats_are_missed()
     run.pass(2 * SECOND);
     run.set_speed(slowest_disks(), 2 * TICK);
     let ttl = Duration::from_micros(HEARTBEAT_TTL);
-    run.pass(ttl);
+    let end = run.sim.elapsed() + ttl;
+    assert!(run.within(ttl, |_| open_grants.get() > Some(0)));
+    run.pass(end.saturating_sub(run.sim.elapsed()));
     assert_eq!(open_grants.get(), Some(0));
 }
 
@@ -586,8 +588,11 @@ fn nobody_waits_for_the_election_of_a_candidate_that_has_restarted() {
     run.cluster.kill(&mut run.sim, leader);
     let have_voted = |run: &Run<'_>| followers.iter().all(|it| positions(run, *it).term > term);
     assert!(run.within(18 * SECOND, have_voted));
-    let campaigns = |it: &&NodeId| positions(&run, **it).role != Role::Follower;
-    let candidate = *followers.iter().find(campaigns).unwrap();
+    let campaigns = |it: &NodeId| positions(&run, *it).role != Role::Follower;
+    let candidates = Vec::from_iter(followers.iter().copied().filter(campaigns));
+    let [candidate] = candidates[..] else {
+        panic!("{candidates:?} campaign");
+    };
     run.set_speed(Conditions::default(), 2 * TICK);
     run.cluster.restart(&mut run.sim, candidate);
     run.pass(LOOK_EVERY);
