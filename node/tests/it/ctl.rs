@@ -456,3 +456,28 @@ async fn completions_and_manual_pages_are_generated() {
         assert!(dir.path().join(page).is_file(), "{page}");
     }
 }
+
+#[tokio::test]
+async fn an_apply_outlasts_a_slow_election_but_not_the_loss_of_the_majority() {
+    let mut cluster = weir_kit::Cluster::new(env!("CARGO_BIN_EXE_weir"), 1).unwrap();
+    cluster.configure("[raft]\nelection_min_ms = 13000\nelection_max_ms = 16000\n");
+    cluster.start().await.unwrap();
+    let text = "[[target]]\nname = 'a'\nprovider = 'any'\n";
+    let policy = file(cluster.root(), "a.toml", text);
+    let servers = cluster.addresses().join(",");
+    let apply = async || {
+        let begun = Instant::now();
+        let (code, _, stderr) = run(&["ctl", "--server", &servers, "apply", "-f", &policy]).await;
+        (code, begun.elapsed().as_secs(), stderr)
+    };
+
+    let leader = cluster.leader("a").await.unwrap();
+    cluster.node(leader).unwrap().pause().unwrap();
+    let (code, seconds, stderr) = apply().await;
+    assert!(code == 0 && seconds > 10, "{code}, {seconds} s: {stderr}");
+
+    let successor = cluster.leader("a").await.unwrap();
+    cluster.take(successor).unwrap().kill().await.unwrap();
+    let (code, seconds, stderr) = apply().await;
+    assert!(code == 3 && seconds < 30, "{code}, {seconds} s: {stderr}");
+}

@@ -4,6 +4,9 @@ use crate::ctl::CtlError;
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::sync::OnceCell;
+use tokio::time::{Instant, sleep};
 use weir_admission::ProviderName;
 use weir_client::{Client, Error};
 use weir_node::admin::planner::{Batched, Cluster, Listing, Pace, Planned};
@@ -17,6 +20,10 @@ use weir_provider::Profiles;
 pub(super) const READS_AT_ONCE: usize = RESPONSES_WAITING_MAX / 2;
 /// Single puts in flight. They share their reads and commits as those of a batch do, and so have the same bound.
 pub(super) const PUTS_AT_ONCE: usize = PUTS_MAX;
+/// How much longer than the client a command waits for a slow cluster: an election and a few commits on the slowest disks.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// The pause before it repeats a request meanwhile.
+const REPEAT_AFTER: Duration = Duration::from_millis(500);
 
 /// The pace for the requests about this many `targets`. For a single one, the cluster is not asked for its number of shards.
 pub(super) async fn pace(
@@ -37,6 +44,8 @@ pub(super) struct Remote<'a> {
     client: &'a Client,
     /// True once a node has refused a whole batch, as those of version 1.0 do.
     refuses_batches: AtomicBool,
+    /// Until when unanswered requests are repeated. The first of them finds that out for all.
+    patient_until: OnceCell<Instant>,
 }
 
 impl Remote<'_> {
@@ -44,6 +53,30 @@ impl Remote<'_> {
         Remote {
             client,
             refuses_batches: AtomicBool::new(false),
+            patient_until: OnceCell::new(),
+        }
+    }
+
+    /// Repeats a request that the client has given up, if most nodes answer: their cluster is then slow, and not gone.
+    async fn patiently<T, F>(&self, request: impl Fn() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let find_out = || async {
+            let nodes = self.nodes().await;
+            let is_slow = 2 * nodes.iter().filter(|it| it.reachable).count() > nodes.len();
+            Instant::now() + PATIENCE * u32::from(is_slow)
+        };
+        loop {
+            match request().await {
+                Err(error @ Error::Unavailable { .. }) => {
+                    if *self.patient_until.get_or_init(find_out).await <= Instant::now() {
+                        return Err(error);
+                    }
+                }
+                result => return result,
+            }
+            sleep(REPEAT_AFTER).await;
         }
     }
 
@@ -69,7 +102,8 @@ impl Remote<'_> {
         expected: u64,
         conflict: Error,
     ) -> Result<wire::PutTargetResponse, Error> {
-        let now = self.client.get_target(&plan.target).await?;
+        let get = || self.client.get_target(&plan.target);
+        let now = self.patiently(get).await?;
         let is_own = now.version == expected.saturating_add(1)
             && changes(now.policy.as_ref(), &plan.policy).is_empty();
         if !is_own {
@@ -101,7 +135,7 @@ impl Cluster for Remote<'_> {
     type Error = Error;
 
     async fn get(&self, target: &str) -> Result<Option<wire::Target>, Error> {
-        match self.client.get_target(target).await {
+        match self.patiently(|| self.client.get_target(target)).await {
             Ok(current) => Ok(Some(current)),
             Err(Error::TargetUnknown { .. }) => Ok(None),
             Err(error) => Err(error),
@@ -178,8 +212,8 @@ impl Cluster for Remote<'_> {
         if self.refuses_batches.load(Ordering::Relaxed) {
             return vec![None; plans.len()];
         }
-        let puts = plans.iter().map(|it| it.request(it.in_force)).collect();
-        match self.client.put_targets(puts).await {
+        let puts = || plans.iter().map(|it| it.request(it.in_force)).collect();
+        match self.patiently(|| self.client.put_targets(puts())).await {
             Ok(results) => {
                 let results = plans.iter().zip(results);
                 let results = Vec::from_iter(results.map(|(plan, it)| self.batched(plan, it)));
@@ -195,7 +229,8 @@ impl Cluster for Remote<'_> {
     }
 
     async fn put(&self, plan: &Planned, expected: u64) -> Result<wire::PutTargetResponse, Error> {
-        match self.client.send_put_target(plan.request(expected)).await {
+        let put = || self.client.send_put_target(plan.request(expected));
+        match self.patiently(put).await {
             Err(conflict @ Error::Conflict { .. }) => {
                 self.after_conflict(plan, expected, conflict).await
             }
