@@ -198,6 +198,7 @@ fn asks(view: &TargetView) -> Vec<Admit> {
                 labels: labels(&view.policy),
                 calls: 0,
                 routing: routing(&view.policy, (id - b'a').into()),
+                asker: Default::default(),
             });
         }
     }

@@ -66,6 +66,7 @@ fn of_worker(operation: &WorkerOperation) -> Option<Wire> {
             upstreams: names(admit.routing.iter().flat_map(|it| &it.upstreams)),
             avoid: names(admit.routing.iter().flat_map(|it| &it.avoid)),
             affinity: admit.routing.as_ref().map_or(0, |it| it.affinity),
+            sends_heartbeats: admit.asker.sends_heartbeats,
         }),
         WorkerOperation::Release(release) => {
             let (outcome, retry_after_us) = outcome(release.outcome);

@@ -7,8 +7,8 @@ use crate::wire;
 use arbitrary::Arbitrary;
 use weir_admission::limits::UNITS_MAX;
 use weir_admission::{
-    Admit, Amounts, AskName, BranchId, CallOutcome, LabelName, LabelValue, Labels, PrepaidUse,
-    Principal, PriorityName, RegionName, Renew, Report, TargetName, TenantName,
+    Admit, Amounts, AskName, Asker, BranchId, CallOutcome, LabelName, LabelValue, Labels,
+    PrepaidUse, Principal, PriorityName, RegionName, Renew, Report, TargetName, TenantName,
 };
 use weir_proto::convert::labels_digest;
 
@@ -295,6 +295,11 @@ impl Step {
                 0
             },
             routing: self.routing(),
+            // The flags have no bit left.
+            asker: Asker {
+                sends_heartbeats: self.span.0 & 1 != 0,
+                is_confined: self.span.0 & 6 == 6,
+            },
         }
     }
 
