@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::OnceCell;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use weir_admission::ProviderName;
 use weir_client::{Client, Error};
 use weir_node::admin::planner::{Batched, Cluster, Listing, Pace, Planned};
@@ -20,9 +20,11 @@ use weir_provider::Profiles;
 pub(super) const READS_AT_ONCE: usize = RESPONSES_WAITING_MAX / 2;
 /// Single puts in flight. They share their reads and commits as those of a batch do, and so have the same bound.
 pub(super) const PUTS_AT_ONCE: usize = PUTS_MAX;
-/// How much longer than the client a command waits for a slow cluster: an election and a few commits on the slowest disks.
+/// How much longer than the client each phase of a command waits for a slow cluster: an election and a few commits on the slowest disks.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// The pause before it repeats a request meanwhile.
+/// The time for the status that tells a slow cluster from a dead one, which would take as long again as the request.
+const STATUS_WITHIN: Duration = Duration::from_secs(5);
+/// The pause before a request to a slow cluster is repeated.
 const REPEAT_AFTER: Duration = Duration::from_millis(500);
 
 /// The pace for the requests about this many `targets`. For a single one, the cluster is not asked for its number of shards.
@@ -57,13 +59,15 @@ impl Remote<'_> {
         }
     }
 
-    /// Repeats a request that the client has given up, if most nodes answer: their cluster is then slow, and not gone.
+    /// Repeats a request that the client has given up, if most nodes answer: their cluster is then probably just slow.
     async fn patiently<T, F>(&self, request: impl Fn() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {
         let find_out = || async {
-            let nodes = self.nodes().await;
+            let nodes = timeout(STATUS_WITHIN, self.nodes())
+                .await
+                .unwrap_or_default();
             let is_slow = 2 * nodes.iter().filter(|it| it.reachable).count() > nodes.len();
             Instant::now() + PATIENCE * u32::from(is_slow)
         };
@@ -104,7 +108,8 @@ impl Remote<'_> {
     ) -> Result<wire::PutTargetResponse, Error> {
         let get = || self.client.get_target(&plan.target);
         let now = self.patiently(get).await?;
-        let is_own = now.version == expected.saturating_add(1)
+        // A target that was deleted goes on from its last version.
+        let is_own = (expected == 0 || now.version == expected.saturating_add(1))
             && changes(now.policy.as_ref(), &plan.policy).is_empty();
         if !is_own {
             return Err(conflict);
