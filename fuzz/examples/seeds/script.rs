@@ -285,8 +285,9 @@ fn find<'a>(args: &'a [Argument], key: &str) -> Option<&'a str> {
     named.map(|arg| arg.value.as_str())
 }
 
+/// The lowest byte of a number, since a step has only a few bits for it.
 fn number(args: &[Argument], key: &str) -> Result<u8, Failure> {
-    Ok(find(args, key).map_or(Ok(1), str::parse)?)
+    Ok(find(args, key).map_or(Ok(1), str::parse::<u64>)? as u8)
 }
 
 fn outcome(args: &[Argument]) -> u8 {
