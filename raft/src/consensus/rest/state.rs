@@ -247,12 +247,15 @@ impl State {
         Some(VoteResponse::new(vote, last_log, false))
     }
 
-    /// True if pulses keep this leader's lease, while that of its core has ended or may end before an entry reaches it.
+    /// True if pulses or slow links prolong this leader's lease, while that of its core has ended or may end before an entry reaches it.
     pub(super) fn needs_renewal(&self) -> bool {
         let is_stale = |silence| silence >= self.election_min() / 2;
-        self.leading().is_some()
-            && self.pulsed_within(self.contact_lasts())
-            && self.core_silence().is_none_or(is_stale)
+        let (lease, lasts, silence) = (self.lease(), self.contact_lasts(), self.core_silence());
+        let has_rested = self.pulsed_within(lasts) && silence.is_none_or(is_stale);
+        // The core's lease counts from a heartbeat's start, so on slow links it can end just before the next answer.
+        let awaits_answer =
+            lasts > lease && silence.is_some_and(|it| it >= lease / 8 * 7 && it < lasts);
+        self.leading().is_some() && (has_rested || awaits_answer)
     }
 
     pub(super) fn hears(&self, peer: NodeId) -> bool {
