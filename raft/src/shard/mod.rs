@@ -107,7 +107,7 @@ impl Group {
 
     /// Stamps a batch and proposes it. Entries enter the log in the order of the calls.
     ///
-    /// Waits only until a new leader's first entry is applied, for at most one lease. Operations that
+    /// Waits only for a transfer, a renewal of the lease, and until a new leader's first entry is applied, for at most one lease. Operations that
     /// [need newer rules](Operation::rules_needed) must follow an [upgrade](Group::upgrade).
     ///
     /// # Errors

@@ -72,7 +72,7 @@ impl Consensus {
         Awake(self)
     }
 
-    /// Renews the lease of a leader's core after a rest or on slow links, so that it takes entries. That takes one round trip.
+    /// Renews the lease of a leader's core after a rest or on slow links, so that it takes entries. That takes up to two round trips.
     pub(crate) async fn renew_lease(&self) {
         if !self.with_rest(|rest| rest.needs_renewal()) {
             return;

@@ -22,8 +22,8 @@ pub(super) const READS_AT_ONCE: usize = RESPONSES_WAITING_MAX / 2;
 pub(super) const PUTS_AT_ONCE: usize = PUTS_MAX;
 /// How much longer than the client each phase of a command waits for a slow cluster: an election and a few commits on the slowest disks.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// The time for the status that tells a slow cluster from a dead one, which would take as long again as the request.
-const STATUS_WITHIN: Duration = Duration::from_secs(5);
+/// The time for the status that tells a slow cluster from a dead one. Beside a silent node in another region it takes 6 s.
+const STATUS_WITHIN: Duration = Duration::from_secs(8);
 /// The pause before a request to a slow cluster is repeated.
 const REPEAT_AFTER: Duration = Duration::from_millis(500);
 
@@ -109,7 +109,8 @@ impl Remote<'_> {
         let get = || self.client.get_target(&plan.target);
         let now = self.patiently(get).await?;
         // A target that was deleted goes on from its last version.
-        let is_own = (expected == 0 || now.version == expected.saturating_add(1))
+        let creates = expected == 0 && plan.in_force == 0;
+        let is_own = (creates || now.version == expected.saturating_add(1))
             && changes(now.policy.as_ref(), &plan.policy).is_empty();
         if !is_own {
             return Err(conflict);
