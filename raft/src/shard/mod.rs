@@ -107,8 +107,8 @@ impl Group {
 
     /// Stamps a batch and proposes it. Entries enter the log in the order of the calls.
     ///
-    /// Waits only for a transfer, a renewal of the lease, and until a new leader's first entry is applied, for at most one lease. Operations that
-    /// [need newer rules](Operation::rules_needed) must follow an [upgrade](Group::upgrade).
+    /// Waits only for a transfer, a renewal of the lease, and until a new leader's first entry is applied, which gets
+    /// one lease. Operations that [need newer rules](Operation::rules_needed) must follow an [upgrade](Group::upgrade).
     ///
     /// # Errors
     /// Every [`ProposeError`] except `Unknown`: after an error here, nothing happened.
