@@ -85,7 +85,10 @@ impl Shared {
         if is_starved || is_in_crowd() {
             return self.slowed_by_crowd(shard, address, timeout);
         }
-        if !R::IS_URGENT && self.connections.bears_silence(at, options.patience()) {
+        // A delivery's last try may get less time than a slow shard's commits take. Blaming the leader would turn all asks away.
+        let slow = self.shard_table.latency(shard, |it| it.slowness.unusual());
+        let is_hasty = R::MUST_ARRIVE && timeout < self.try_timeout(shard).min(slow);
+        if is_hasty || !R::IS_URGENT && self.connections.bears_silence(at, options.patience()) {
             return Failure::timed_out(timeout).at(address);
         }
         if self.connections.unanswered(address, sent_at) {
@@ -94,8 +97,7 @@ impl Shared {
         }
         let adapts = matches!(options.try_timeout, Timeout::AtLeast(_));
         // In a session, a late answer tells as much as a ping.
-        let is_measured = self.connections.has_session(address);
-        if adapts && !is_measured {
+        if adapts && !self.connections.has_session(address) {
             self.measure(address, shard);
         }
         self.failed::<R>(shard, address, Failure::timed_out(timeout))
@@ -288,8 +290,7 @@ impl Shared {
         let address = self.node_for(None);
         let at = Try::at(&address, until.saturating_duration_since(Instant::now()));
         let routes = self.send(None, at, &RoutesRequest {}).await?;
-        let round_trip = at.sent_at.elapsed();
-        self.shard_table.latency(None, |it| it.measured(round_trip));
+        (self.shard_table).latency(None, |it| it.measured(at.sent_at.elapsed()));
         let learned = self.learn(&routes);
         // Not earlier: the next caller would not see these routes, and fetch them again.
         drop(turn);
