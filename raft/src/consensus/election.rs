@@ -9,6 +9,8 @@
 //! commits nothing. In the first term of an election on a healthy cluster, it is shorter than the election timeout. A candidate that
 //! can no longer win stops backing itself at once, whereas its voters wait out that time, unless it has restarted.
 //!
+//! On slow links, a leader and its followers also refuse pre-votes for a while after the core's lease has ended.
+//!
 //! Votes are never refused here, so none of this bears on safety.
 
 use super::latency::Latencies;
@@ -219,7 +221,8 @@ impl Election {
     pub(crate) fn grant(&self, request: &VoteRequest, run: u64) -> bool {
         let candidate = candidate(request.vote);
         let backed = self.backed();
-        let (hears_leader, crossing) = (self.hears_leader(), self.round_trip());
+        let has_leader = self.hears_leader() || self.0.rest.expects_quorum();
+        let crossing = self.round_trip();
         let mut ballot = self.ballot();
         // A restart has ended the candidate's election. All may campaign now, so that a node which keeps crashing is not always first.
         let has_restarted = (ballot.requester).is_some_and(|it| it.0 == candidate && it.1 != run);
@@ -235,7 +238,7 @@ impl Election {
             Some((_, rival)) => rival > precedence(request),
             None => backed.is_some_and(|it| it != candidate || gives_up),
         };
-        if has_rival || hears_leader {
+        if has_rival || has_leader {
             return false;
         }
         ballot.claim = Some((Instant::now(), precedence(request)));

@@ -143,6 +143,11 @@ impl Latencies {
         (best.filter(|it| *it > ROUND_TRIP_NEGLIGIBLE)).unwrap_or_default()
     }
 
+    /// True if the group's links are slow, and a quorum answers this node.
+    pub(crate) fn has_quorum_on_slow_links(&self, others: &[NodeId]) -> bool {
+        !self.round_trip(others).is_zero() && self.to_quorum(&self.own(), others).is_some()
+    }
+
     /// True if the group's links are slow, and this node's are no slower than its timeouts allow for.
     pub(crate) fn keeps_up_on_slow_links(&self, others: &[NodeId]) -> bool {
         let allowed = ANSWER_ROUND_TRIPS * self.round_trip(others);

@@ -31,8 +31,8 @@ const RETRANSMISSION: Duration = Duration::from_millis(200);
 const OUTAGE_AFTER: Duration = Duration::from_secs(3);
 /// Time for a cluster that is quick again to give each shard back to its preferred leader.
 const BALANCED_WITHIN: Duration = Duration::from_secs(30);
-/// These have found faults. The last has a crowd, and the others a stop just as links or disks become slow.
-const HARD_SEEDS: [u64; 6] = [1035, 30118, 30496, 30498, 31067, 91177];
+/// These have found faults: five with a stop just as links or disks become slow, two with a crowd, and one with a flapping link.
+const HARD_SEEDS: [u64; 8] = [1035, 30118, 30496, 30498, 31067, 91177, 92017, 92384];
 
 /// What happens to one node of a cluster that has become slow.
 #[derive(Clone, Copy, Debug)]

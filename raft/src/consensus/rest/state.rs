@@ -94,15 +94,18 @@ impl Rest {
     /// turns at that and at trying again. openraft can do the same, but would take a rest for the loss of the quorum.
     pub(crate) fn allows_heartbeat(&self) -> bool {
         let state = self.lock();
-        let Some(period) = state.leading().filter(|it| !it.peers.is_empty()) else {
+        let Some(leases) = state.leases_without_quorum() else {
             return true;
         };
-        let since = period.pulsed_at.unwrap_or(period.began).elapsed();
-        let silence = state.core_silence().map_or(since, |core| core.min(since));
-        let leases = silence.as_nanos() / state.contact_lasts().as_nanos().max(1);
         // Links that turn slow cost the lease before they are measured, and no other voter would do better.
         leases.is_multiple_of(u128::from(QUORUM_PROBE_LEASES) + 1)
             || state.latencies.keeps_up_on_slow_links(state.peers())
+    }
+
+    /// True if this node leads on slow links, and has not given up on its quorum, whether or not the core's lease has lapsed.
+    pub(crate) fn expects_quorum(&self) -> bool {
+        let state = self.lock();
+        state.leases_without_quorum() == Some(0) && !state.round_trip().is_zero()
     }
 
     /// The core's vote; `None` until there is a core.
@@ -381,6 +384,17 @@ impl State {
                 stored.len() == peers.len() + 1 && stored.values().all(|it| *it == Some(last))
             })
         })
+    }
+
+    /// The whole leases since a quorum last answered this leader; `None` unless this node leads other voters. The first does not
+    /// count while a quorum gossips over slow links: there are so few heartbeats in it that a few lost packets make all of them late.
+    fn leases_without_quorum(&self) -> Option<u128> {
+        let period = self.leading().filter(|it| !it.peers.is_empty())?;
+        let since = period.pulsed_at.unwrap_or(period.began).elapsed();
+        let silence = self.core_silence().map_or(since, |core| core.min(since));
+        let leases = silence.as_nanos() / self.contact_lasts().as_nanos().max(1);
+        let is_excused = leases > 0 && self.latencies.has_quorum_on_slow_links(&period.peers);
+        Some(leases - u128::from(is_excused))
     }
 
     /// The age of the last heartbeat or append that a quorum has answered.
