@@ -599,6 +599,25 @@ fn nobody_waits_for_the_election_of_a_candidate_that_has_restarted() {
     assert!(run.within(5 * SECOND, |it| it.term(ShardId(0), term).is_some()));
 }
 
+/// One follower is cut off, and the link to the other stalls for less time than a follower waits for its leader.
+#[test]
+fn a_leader_on_slow_links_outlasts_a_few_lost_packets() {
+    let mut run = Run::quick(3);
+    run.load();
+    // On quick disks, the answers to entries would renew the lease.
+    run.set_speed(slowest_disks(), Duration::from_millis(160));
+    run.pass(8 * SECOND);
+    let (leader, followers) = run.leader_and_followers();
+    let term = run.term(ShardId(0), 0).unwrap();
+    run.hold(leader, followers[0], 60 * SECOND);
+    for phase in 0..12 {
+        run.pass(3 * SECOND + phase * LOOK_EVERY);
+        run.hold(leader, followers[1], 3 * RETRANSMISSION);
+    }
+    run.pass(3 * SECOND);
+    assert_eq!(run.term(ShardId(0), 0), Some(term));
+}
+
 fn slowest_disks() -> Conditions {
     Conditions {
         sync_delay_min: 3 * SECOND / 2,
