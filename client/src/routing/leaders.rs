@@ -320,8 +320,7 @@ impl Routes {
     /// addresses of all members may have changed while this client was idle.
     fn after(&self, from: &Address, now: Instant) -> Address {
         let nodes = self.nodes();
-        let position = nodes.iter().position(|node| *node == from);
-        let start = position.map_or(0, |at| at + 1);
+        let start = (nodes.iter().position(|node| *node == from)).map_or(0, |at| at + 1);
         let round = || {
             let others = nodes.iter().copied().cycle().skip(start).take(nodes.len());
             others.filter(|node| *node != from)

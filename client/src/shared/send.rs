@@ -85,9 +85,10 @@ impl Shared {
         if is_starved || is_in_crowd() {
             return self.slowed_by_crowd(shard, address, timeout);
         }
-        // A delivery's last try may get less time than a slow shard's commits take. Blaming the leader would turn all asks away.
+        // What is left of a delivery's time may be less than a slow shard's commits take. Blaming the leader would turn all asks away.
         let slow = self.shard_table.latency(shard, |it| it.slowness.unusual());
-        let is_hasty = R::MUST_ARRIVE && timeout < self.try_timeout(shard).min(slow);
+        let full = self.try_timeout(shard).min(self.answer_within(shard));
+        let is_hasty = R::MUST_ARRIVE && timeout < full.min(slow).mul_f64(0.9);
         if is_hasty || !R::IS_URGENT && self.connections.bears_silence(at, options.patience()) {
             return Failure::timed_out(timeout).at(address);
         }
