@@ -9,7 +9,8 @@
 //! commits nothing. In the first term of an election on a healthy cluster, it is shorter than the election timeout. A candidate that
 //! can no longer win stops backing itself at once, whereas its voters wait out that time, unless it has restarted.
 //!
-//! On slow links, a leader and its followers also refuse pre-votes for a while after the core's lease has ended.
+//! On slow links, pre-votes are also refused while a follower awaits its next heartbeat, or a leader [expects](Rest::expects_quorum)
+//! its quorum.
 //!
 //! Votes are never refused here, so none of this bears on safety.
 

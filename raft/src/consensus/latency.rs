@@ -6,7 +6,7 @@
 use crate::NodeId;
 use crate::limits::{
     ANSWER_ROUND_TRIPS, ELECTION_STEP_SYNCS, LEASE_ROUND_TRIPS, ROUND_TRIP_NEGLIGIBLE,
-    ROUND_TRIP_PEAK_PERIOD, SYNC_AWAITED_MAX,
+    ROUND_TRIP_PEAK_PERIOD, SYNC_AWAITED_MAX, SYNC_SLOW,
 };
 use crate::peak::Peak;
 use std::collections::BTreeMap;
@@ -143,9 +143,11 @@ impl Latencies {
         (best.filter(|it| *it > ROUND_TRIP_NEGLIGIBLE)).unwrap_or_default()
     }
 
-    /// True if the group's links are slow, and a quorum answers this node.
-    pub(crate) fn has_quorum_on_slow_links(&self, others: &[NodeId]) -> bool {
-        !self.round_trip(others).is_zero() && self.to_quorum(&self.own(), others).is_some()
+    /// True if the group's links and disks are slow, and a quorum answers this node.
+    pub(crate) fn has_slow_quorum(&self, others: &[NodeId]) -> bool {
+        !self.round_trip(others).is_zero()
+            && self.sync(others) > SYNC_SLOW
+            && self.to_quorum(&self.own(), others).is_some()
     }
 
     /// True if the group's links are slow, and this node's are no slower than its timeouts allow for.

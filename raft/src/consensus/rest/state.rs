@@ -102,10 +102,12 @@ impl Rest {
             || state.latencies.keeps_up_on_slow_links(state.peers())
     }
 
-    /// True if this node leads on slow links, and has not given up on its quorum, whether or not the core's lease has lapsed.
+    /// True if this node leads on slow links, and neither hands over nor has given up on its quorum, even if the core's lease has lapsed.
     pub(crate) fn expects_quorum(&self) -> bool {
         let state = self.lock();
-        state.leases_without_quorum() == Some(0) && !state.round_trip().is_zero()
+        state.leases_without_quorum() == Some(0)
+            && !state.round_trip().is_zero()
+            && !state.is_transferring()
     }
 
     /// The core's vote; `None` until there is a core.
@@ -386,14 +388,16 @@ impl State {
         })
     }
 
-    /// The whole leases since a quorum last answered this leader; `None` unless this node leads other voters. The first does not
-    /// count while a quorum gossips over slow links: there are so few heartbeats in it that a few lost packets make all of them late.
+    /// How often [contact](State::contact_lasts) has lapsed since a quorum last answered; `None` unless this node leads other voters.
+    ///
+    /// With slow disks and links, the first lapse does not count while a quorum gossips. Few entries renew the lease there, so a
+    /// few lost packets end it, and an election would take much longer than this wait.
     fn leases_without_quorum(&self) -> Option<u128> {
         let period = self.leading().filter(|it| !it.peers.is_empty())?;
         let since = period.pulsed_at.unwrap_or(period.began).elapsed();
         let silence = self.core_silence().map_or(since, |core| core.min(since));
         let leases = silence.as_nanos() / self.contact_lasts().as_nanos().max(1);
-        let is_excused = leases > 0 && self.latencies.has_quorum_on_slow_links(&period.peers);
+        let is_excused = leases > 0 && self.latencies.has_slow_quorum(&period.peers);
         Some(leases - u128::from(is_excused))
     }
 
