@@ -120,7 +120,7 @@ impl Latencies {
     }
 
     /// The time in which the best-connected voter of a group hears from a quorum; zero if that is negligible. A leader whose own
-    /// links alone are slow thus gets no more time, and is replaced. `others` are the voters beside this node.
+    /// links alone are slow thus gets no longer lease, and is replaced. `others` are the voters beside this node.
     pub(crate) fn round_trip(&self, others: &[NodeId]) -> Duration {
         if !self.has_slow_link() {
             return Duration::ZERO;
