@@ -25,6 +25,8 @@ class Agent:
 
     def __init__(self, rig: Rig, provider: Provider, llm: Llm) -> None:
         self.rig, self.llm = rig, llm
+        self.turn_to_spend: str | None = None
+        """A tenant whose turn is spent just before the next call. A workflow can take longer than a turn to start."""
         options: dict[str, Any] = {"base_url": provider.url, "api_key": "none"}
         self.blocking = anthropic.Anthropic(http_client=http.client(llm.client, llm.name), **options).messages
         self.openai = openai.AsyncOpenAI(
@@ -32,6 +34,9 @@ class Agent:
         ).chat.completions
 
     def request(self, word: str) -> Any:
+        if tenant := self.turn_to_spend:
+            self.turn_to_spend = None
+            self.llm.spend_turn(tenant)
         return {"model": "any", "max_tokens": 500, "messages": [{"role": "user", "content": word}]}
 
     async def ask(self, word: str) -> None:
@@ -94,29 +99,22 @@ async def test_the_first_call_frees_the_slot_and_none_is_repeated(rig: Rig, prov
     agent = Agent(rig, provider, llm := Llm.with_turns(rig.weir, 3))
     async with agent.worker():
         # An SDK's first call imports much, during which nothing heartbeats.
-        await rig.run(Job(None, name, ["warm"]), priority=Priority(fairness_key="acme"))
-        # Those imports can outlast a turn, and the next call has to find none.
-        llm.spend_turn("acme")
+        await rig.run(Job(None, name, ["warm"]))
+        agent.turn_to_spend = "acme"
         rig.attempts.clear()
+        rig.sleeps.clear()
         job = Job(None, name, ["one two"], timeouts={"heartbeat": 2})
         handle = await rig.run(job, priority=Priority(fairness_key="acme"))
     assert (provider.prompts(), await timers(handle)) == (["warm", "one", "two"], 0)
     assert len(rig.attempts) == len(rig.sleeps) + 1 > 1
-    assert (llm.charged("acme"), llm.waiting()) == (3 * TOKENS, 0)
+    assert (llm.charged(), llm.charged("acme"), llm.waiting()) == (TOKENS, 2 * TOKENS, 0)
 
 
 @pytest.mark.parametrize("way", [{"attempts": 1}, {"local": True}], ids=["attempts", "local"])
 @pytest.mark.parametrize("is_named", [True, False], ids=["deferrable", "unnamed"])
 async def test_a_sleep_never_spends_an_attempt(rig: Rig, provider: Provider, way: Any, is_named: bool) -> None:
-    agent = Agent(rig, provider, llm := Llm.with_turns(rig.weir, 2))
-
-    async def spend_the_turn_first(word: str) -> None:
-        # Only now, since a workflow can take longer than a turn to start.
-        del vars(agent)["ask"]
-        llm.spend_turn()
-        await agent.ask(word)
-
-    vars(agent)["ask"] = spend_the_turn_first
+    agent = Agent(rig, provider, Llm.with_turns(rig.weir, 2))
+    agent.turn_to_spend = "default"
     async with agent.worker(deferrable=[agent.in_turn] * is_named):
         handle = await rig.run(Job(None, "in_turn", **way))
     assert (provider.prompts(), bool(rig.sleeps), bool(await timers(handle))) == (["hello"], is_named, is_named)
@@ -143,9 +141,9 @@ async def test_a_long_retry_after_frees_the_slot(rig: Rig, provider: Provider) -
 
 
 async def test_a_blocking_sdk_in_the_event_loop_waits_in_place(rig: Rig, provider: Provider) -> None:
-    agent = Agent(rig, provider, llm := Llm.with_turns(rig.weir, 1))
+    agent = Agent(rig, provider, Llm.with_turns(rig.weir, 1))
+    agent.turn_to_spend = "default"
     async with agent.worker():
-        llm.spend_turn()
         await rig.run(Job(None, "blocks_the_loop"))
     assert (provider.prompts(), rig.sleeps) == (["hello"], [])
 
