@@ -9,7 +9,7 @@ from temporalio.common import Priority
 from temporalio.exceptions import ApplicationError
 
 from weir_client import Call, Grant, Throttled
-from weir_client.temporal import Gate, WeirPlugin, _activity, settle, usage_of
+from weir_client.temporal import Gate, WeirPlugin, _activity, _limits, settle, usage_of
 from weir_client.temporal._limits import THROTTLES_MAX
 
 from .flows import Job
@@ -39,6 +39,16 @@ async def test_tenant_and_priority_follow_the_keys_unless_given(rig: Rig, monkey
         for keys, job, expected in cases:
             await rig.run(job, priority=keys)
             assert asked[-1] == expected
+
+
+async def test_the_first_key_waits_for_the_names_however_late(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with rig.worker():
+        # A wait that began with this call, which names its priority, would be over for the next.
+        monkeypatch.setattr(_limits, "PRIORITIES_WAIT_S", 0)
+        await rig.run(rig.job())
+        monkeypatch.setattr(_limits, "PRIORITIES_WAIT_S", 30)
+        await rig.run(rig.job(BY_KEY))
+    assert rig.sleeps == []
 
 
 async def test_keys_follow_a_policy_whose_priorities_are_renamed(rig: Rig) -> None:

@@ -59,8 +59,7 @@ class Target:
         self._client, self._name = client, name
         self._priorities: list[str] = []
         self._reading: asyncio.Task[None] | None = None
-        self._fresh_until = 0.0
-        self._wait_until = time.monotonic() + limits.PRIORITIES_WAIT_S
+        self._fresh_until = self._wait_until = 0.0
         self._undecided_since: float | None = None
         self._is_unknown = self._warned = False
 
@@ -71,6 +70,7 @@ class Target:
         cause, or the client's mode decides.
         """
         now = time.monotonic()
+        self._wait_until = self._wait_until or now + limits.PRIORITIES_WAIT_S
         if self._reading is None or (self._reading.done() and now >= self._fresh_until):
             self._reading = asyncio.create_task(self._read())
         if not self._priorities and now < self._wait_until:

@@ -58,7 +58,7 @@ CLIENTS_MAX = 64
 PRIORITIES_FRESH_S = 30.0
 """How long the order of a policy's priorities is used before it is read again."""
 PRIORITIES_WAIT_S = 1.0
-"""How long the first calls of a target wait for that order. After it, the cluster may well be down."""
+"""How long calls wait for that order, from the first that needs it. After it, the cluster may well be down."""
 FAIRNESS_KEY_BYTES_MAX = 64
 """Temporal's bound, in UTF-8. Its server answers a longer key by failing the workflow task, for ever."""
 ID_PART_CHARS = 48
