@@ -10,21 +10,25 @@
 //! can no longer win stops backing itself at once, whereas its voters wait out that time, unless it has restarted.
 //!
 //! On slow links, pre-votes are also refused while a follower awaits its next heartbeat, or a leader [expects](Rest::expects_quorum)
-//! its quorum.
+//! its quorum. The followers of a large group [take turns](Election::awaits_turn) there to ask for them.
 //!
 //! Votes are never refused here, so none of this bears on safety.
 
+use super::failover::succession;
 use super::latency::Latencies;
 use super::leader_contact::LeaderContact;
 use super::rest::Rest;
 use crate::NodeId;
 use crate::limits::{
-    ELECTION_BACKOFF_DOUBLINGS_MAX, LEASE_ROUND_TRIPS, SYNC_AWAITED_MAX, WRITE_SYNCS,
+    ELECTION_BACKOFF_DOUBLINGS_MAX, LEASE_ROUND_TRIPS, SYNC_AWAITED_MAX, TURN_KEPT_LEASES,
+    WRITE_SYNCS,
 };
+use crate::membership::catalog::GroupId;
 use crate::membership::peer_view::PeerView;
 use crate::types::{LogId, Vote, VoteRequest, VoteResponse};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -35,6 +39,7 @@ pub(crate) struct Election(Arc<Inner>);
 
 struct Inner {
     own: NodeId,
+    group: GroupId,
     rest: Rest,
     contact: LeaderContact,
     latencies: Latencies,
@@ -70,6 +75,8 @@ struct Ballot {
     asked: Vec<NodeId>,
     /// The last vote for this node that each peer has refused.
     refused: BTreeMap<NodeId, Vote>,
+    /// From the first to the last of this node's recent attempts to campaign, where followers take turns.
+    attempts: Option<Range<Instant>>,
 }
 
 impl Ballot {
@@ -113,9 +120,16 @@ impl Drop for Asking<'_> {
 }
 
 impl Election {
-    pub(crate) fn new(own: NodeId, rest: Rest, latencies: Latencies, peer_view: PeerView) -> Self {
+    pub(crate) fn new(
+        own: NodeId,
+        group: GroupId,
+        rest: Rest,
+        latencies: Latencies,
+        peer_view: PeerView,
+    ) -> Self {
         Election(Arc::new(Inner {
             own,
+            group,
             rest,
             contact: LeaderContact::default(),
             latencies,
@@ -209,7 +223,7 @@ impl Election {
             ballot.follow(self.0.own, Vote::new(term, self.0.own.0));
         }
         drop(ballot);
-        if self.is_under_way() || self.hears_leader() {
+        if self.hears_leader() || self.awaits_turn() || self.is_under_way() {
             return None;
         }
         let mut ballot = self.ballot();
@@ -280,6 +294,34 @@ impl Election {
     /// True if the leader's silence is no longer than slow links explain. It sends a heartbeat only when the last was answered.
     fn hears_leader(&self) -> bool {
         (self.contact()).is_within(LEASE_ROUND_TRIPS * self.round_trip())
+    }
+
+    /// True while followers that come earlier in the [`succession`] may campaign for a silent leader's place. Call it at each attempt.
+    ///
+    /// If more followers answer than a quorum needs, two can get enough pre-votes while their requests cross, and their contest costs
+    /// several syncs. A turn lets a request arrive first. It is no longer than a sync, so quick disks do not wait.
+    fn awaits_turn(&self) -> bool {
+        let (round_trip, others) = (self.round_trip(), self.0.rest.other_voters());
+        let quorum = others.len().div_ceil(2) + 1;
+        let vote = self.0.rest.vote().filter(|it| it.committed);
+        let Some(leader) = vote.filter(|_| !round_trip.is_zero()).map(candidate) else {
+            return false;
+        };
+        let mut followers =
+            succession(self.0.group, others.into_iter().chain([self.0.own]), leader);
+        followers.retain(|it| !self.0.peer_view.is_missing(*it));
+        if followers.len() <= quorum {
+            return false;
+        }
+        let lease = self.0.rest.lease().max(LEASE_ROUND_TRIPS * round_trip);
+        let turn = lease.min(self.sync());
+        let earlier = followers.iter().take_while(|it| **it != self.0.own);
+        let wait: Duration = earlier.map(|_| turn).sum();
+        let (now, mut ballot) = (Instant::now(), self.ballot());
+        let recent = (ballot.attempts.take()).filter(|it| now - it.end < TURN_KEPT_LEASES * lease);
+        let first = recent.map_or(now, |it| it.start);
+        ballot.attempts = Some(first..now);
+        now - first < wait
     }
 
     /// The ballot, brought up to date with the core.

@@ -9,10 +9,25 @@ use super::checks::next_multiple;
 use super::{Consensus, voters};
 use crate::NodeId;
 use crate::limits::{SUCCESSION_ROUNDS, SUCCESSOR_WITHIN};
+use crate::membership::catalog::GroupId;
 use openraft::async_runtime::WatchReceiver;
 use openraft::vote::RaftLeaderId;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+
+/// The `voters` beside the `leader`, in the order in which they campaign for its place. The `group` decides who is first, so that no
+/// node inherits all groups.
+pub(super) fn succession(
+    group: GroupId,
+    voters: impl IntoIterator<Item = NodeId>,
+    leader: NodeId,
+) -> Vec<NodeId> {
+    let mut followers = Vec::from_iter(voters.into_iter().filter(|it| *it != leader));
+    followers.sort_unstable();
+    let first = (group.number() as usize).checked_rem(followers.len());
+    followers.rotate_left(first.unwrap_or(0));
+    followers
+}
 
 impl Consensus {
     /// Campaigns early whenever the leader is gone. Never returns.
@@ -46,11 +61,8 @@ impl Consensus {
         let Some(leader) = before.current_leader.map(NodeId) else {
             return;
         };
-        let mut followers = voters(&before);
-        followers.retain(|voter| *voter != leader);
-        // The group decides who is first, so that no node inherits all of them.
-        let turns = followers.iter().cycle().skip(self.id().number() as usize);
-        let turns = (0..).zip(turns.take(SUCCESSION_ROUNDS * followers.len()));
+        let followers = succession(self.id(), voters(&before), leader);
+        let turns = (0..).zip(followers.repeat(SUCCESSION_ROUNDS));
         let turn = Duration::from_millis(self.config().timing.heartbeat_ms);
         for (number, _) in turns.filter(|(_, follower)| follower.0 == before.id) {
             // The others may have heard the leader a little later.

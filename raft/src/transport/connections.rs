@@ -93,7 +93,13 @@ impl Connections {
         let mut elections = elections.unwrap_or_else(PoisonError::into_inner);
         let new = || {
             let (latencies, peer_view) = (self.latencies().clone(), self.peer_view().clone());
-            Election::new(self.me().node, self.rest(group), latencies, peer_view)
+            Election::new(
+                self.me().node,
+                group,
+                self.rest(group),
+                latencies,
+                peer_view,
+            )
         };
         elections.entry(group).or_insert_with(new).clone()
     }

@@ -1,7 +1,8 @@
 //! A slow cluster is not a dead one.
 //!
 //! While a majority of a shard's replicas reach each other and finish a sync within 1.5 s, the shard has a leader within 3 s plus
-//! ten syncs, it commits, its callers are served, and none goes out ungated. `SLOW_SEEDS=100..600` tries other seeds.
+//! ten syncs, it commits, its callers are served, and none goes out ungated. `SLOW_SEEDS=100..600` tries other seeds, and
+//! `FIVE_SEEDS` does for five replicas on slow disks and links.
 
 mod callers;
 
@@ -45,6 +46,10 @@ enum Blow {
     CutLink,
     /// That link comes and goes, for up to two seconds each.
     FlapLink,
+    /// It keeps only that link, and so has no quorum among five.
+    KeepOneLink,
+    /// It is killed together with the next node, which only five can bear.
+    KillTwo,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -99,6 +104,25 @@ impl Case {
             spans_regions: seed % 4 == 3,
             has_crowd: seed % 4 == 1,
             blow_after,
+        }
+    }
+
+    /// Five replicas of enough shards for several elections at once, on slow disks and links.
+    fn of_five(seed: u64) -> Case {
+        let rng = &mut StdRng::seed_from_u64(!seed);
+        let sync = Duration::from_millis(*[700, 1_500, 1_500].choose(rng).unwrap());
+        Case {
+            nodes: 5,
+            shards: 15,
+            sync,
+            sync_min: sync,
+            round_trip: Duration::from_millis(*[160, 400, 400].choose(rng).unwrap()),
+            is_lossy: rng.random_ratio(3, 4),
+            blow: [Blow::PowerCut, Blow::KeepOneLink, Blow::KillTwo][seed as usize % 3],
+            blow_after: 5 * SECOND,
+            spans_regions: false,
+            has_crowd: false,
+            ..Case::draw(seed)
         }
     }
 
@@ -284,14 +308,34 @@ impl Run<'_> {
             Blow::Stop => cluster.stop(victim),
             Blow::CutLink => self.hold(victim, self.neighbour(), 3_000 * SECOND),
             Blow::FlapLink => self.is_flapping = true,
+            Blow::KeepOneLink => {
+                let neighbour = self.neighbour();
+                for other in self.survivors().filter(|it| *it != neighbour) {
+                    self.hold(victim, other, 3_000 * SECOND);
+                }
+            }
+            Blow::KillTwo => {
+                for node in [victim, self.neighbour()] {
+                    cluster.kill(&mut self.sim, node);
+                }
+            }
+        }
+    }
+
+    /// The nodes that the blow takes out of the majority.
+    fn lost(&self) -> Vec<NodeId> {
+        match self.case.blow {
+            Blow::CutLink | Blow::FlapLink => vec![],
+            Blow::KillTwo => vec![self.case.victim, self.neighbour()],
+            _ => vec![self.case.victim],
         }
     }
 
     /// The nodes that the law is about.
     fn survivors(&self) -> impl Iterator<Item = NodeId> + use<> {
-        let Case { blow, victim, .. } = self.case;
+        let lost = self.lost();
         let nodes = (1..=self.case.nodes).map(NodeId);
-        nodes.filter(move |it| *it != victim || matches!(blow, Blow::CutLink | Blow::FlapLink))
+        nodes.filter(move |it| !lost.contains(it))
     }
 
     /// The latest term in which a survivor leads, and has heard from a quorum: by heartbeats, or by its votes if the term is
@@ -359,10 +403,9 @@ impl Run<'_> {
         self.set_speed(Conditions::default(), 2 * TICK);
         (self.is_lossy, self.is_flapping) = (false, false);
         self.held.values_mut().for_each(|it| *it = Duration::ZERO);
-        match self.case.blow {
-            Blow::CutLink | Blow::FlapLink => {}
-            Blow::Kill | Blow::PowerCut | Blow::Pause | Blow::Stop => {
-                self.cluster.restart(&mut self.sim, self.case.victim)
+        if !matches!(self.case.blow, Blow::KeepOneLink) {
+            for node in self.lost() {
+                self.cluster.restart(&mut self.sim, node);
             }
         }
     }
@@ -459,6 +502,12 @@ fn check(cases: impl Iterator<Item = Case>) {
 fn a_slow_majority_elects_a_leader_and_is_no_outage() {
     let seeds = crate::seeds("SLOW_SEEDS", 0..24).chain(HARD_SEEDS);
     check(seeds.map(Case::draw));
+}
+
+#[test]
+fn so_it_is_when_four_followers_contend() {
+    // Seed 33 splits the vote unless they take turns.
+    check(crate::seeds("FIVE_SEEDS", 33..36).map(Case::of_five));
 }
 
 #[test]
