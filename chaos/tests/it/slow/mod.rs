@@ -10,7 +10,7 @@ use callers::{Callers, Crowd, LIBRARY, TARGET};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use turmoil::Sim;
@@ -646,6 +646,40 @@ fn nobody_waits_for_the_election_of_a_candidate_that_has_restarted() {
     run.cluster.restart(&mut run.sim, candidate);
     run.pass(LOOK_EVERY);
     assert!(run.within(5 * SECOND, |it| it.term(ShardId(0), term).is_some()));
+}
+
+/// Otherwise `weir ctl status` fails, and those who wait at the leader are sent away.
+#[test]
+fn a_new_leader_keeps_naming_itself_while_it_awaits_its_first_answer() {
+    let mut run = Run::start(Case {
+        nodes: 3,
+        shards: 24,
+        blow: Blow::Kill,
+        victim: NodeId(1),
+        ..Case::draw(0)
+    });
+    let slow = Conditions {
+        sync_delay_min: SECOND / 4,
+        sync_delay_max: SECOND / 4,
+        ..Conditions::default()
+    };
+    run.set_speed(slow, 2 * TICK);
+    run.strike();
+    let mut named = BTreeSet::new();
+    for _ in 0..120 {
+        run.pass(LOOK_EVERY);
+        for (node, shard) in
+            (run.survivors()).flat_map(|node| run.cluster.shards().map(move |it| (node, it)))
+        {
+            let now = run.cluster.inspect(node, shard, Group::positions).unwrap();
+            if now.leader == Some(node) {
+                named.insert((shard, now.term));
+            } else if now.role == Role::Leader {
+                assert!(!named.contains(&(shard, now.term)), "{shard:?}: {now:?}");
+            }
+        }
+    }
+    assert_eq!(named.len(), 24);
 }
 
 /// One follower is cut off, and the link to the other stalls for less time than a follower waits for its leader.
