@@ -187,8 +187,8 @@ pub const SILENCE_LEASES: u32 = 2;
 /// Leases for which a leader without a quorum is silent, before it tries again for one. A follower may wait for two before it
 /// campaigns, and the third is for its election.
 pub const QUORUM_PROBE_LEASES: u32 = 3;
-/// Leases for which a follower that has stopped trying to campaign keeps the time that it has waited for its turn. They outlast
-/// the tries of a leader without a quorum, or a late turn would never come.
+/// Leases without an attempt to campaign after which a follower's wait for its turn begins anew. They outlast the tries of a
+/// leader without a quorum, or a late turn would never come.
 pub const TURN_KEPT_LEASES: u32 = 2 * (QUORUM_PROBE_LEASES + 1);
 /// How long a sync counts towards timeouts, at least: longer than an idle voter waits between two syncs of a slow election.
 pub const SYNC_PEAK_PERIOD: Duration = Duration::from_secs(7);

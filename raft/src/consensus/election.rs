@@ -20,8 +20,8 @@ use super::leader_contact::LeaderContact;
 use super::rest::Rest;
 use crate::NodeId;
 use crate::limits::{
-    ELECTION_BACKOFF_DOUBLINGS_MAX, LEASE_ROUND_TRIPS, SYNC_AWAITED_MAX, TURN_KEPT_LEASES,
-    WRITE_SYNCS,
+    ELECTION_BACKOFF_DOUBLINGS_MAX, LEASE_ROUND_TRIPS, SYNC_AWAITED_MAX, SYNC_SLOW,
+    TURN_KEPT_LEASES, WRITE_SYNCS,
 };
 use crate::membership::catalog::GroupId;
 use crate::membership::peer_view::PeerView;
@@ -77,6 +77,8 @@ struct Ballot {
     refused: BTreeMap<NodeId, Vote>,
     /// From the first to the last of this node's recent attempts to campaign, where followers take turns.
     attempts: Option<Range<Instant>>,
+    /// When the core learned that the candidate of its latest vote has won.
+    won_at: Option<Instant>,
 }
 
 impl Ballot {
@@ -92,6 +94,7 @@ impl Ballot {
                 vote.committed || candidate(vote) == own || self.requested == Some(vote);
             self.backed = is_chosen.then(|| (candidate(vote), Instant::now()));
             (self.claim, self.awaits_request) = (None, false);
+            (self.attempts, self.won_at) = (None, vote.committed.then(Instant::now));
             self.pre_voted.retain(|_| term == old.leader_id.term);
         }
         self.vote = Some(vote);
@@ -215,6 +218,12 @@ impl Election {
         self.backed().is_some()
     }
 
+    /// True while the replicas may be storing the vote of a new leader, and for a `grace` after that. They answer nothing before.
+    pub(crate) fn has_just_ended(&self, grace: Duration) -> bool {
+        let won_at = self.ballot().won_at;
+        won_at.is_some_and(|at| at.elapsed() < self.step() + grace)
+    }
+
     /// Notes that this node sends its own `request` for a pre-vote `to` a peer; `None` if it may not.
     pub(crate) fn ask(&self, request: &VoteRequest, to: NodeId) -> Option<Asking<'_>> {
         // The core campaigns again before it publishes a vote that took long to store.
@@ -223,6 +232,7 @@ impl Election {
             ballot.follow(self.0.own, Vote::new(term, self.0.own.0));
         }
         drop(ballot);
+        // The wait for a turn goes on while this node backs another.
         if self.hears_leader() || self.awaits_turn() || self.is_under_way() {
             return None;
         }
@@ -299,7 +309,7 @@ impl Election {
     /// True while followers that come earlier in the [`succession`] may campaign for a silent leader's place. Call it at each attempt.
     ///
     /// If more followers answer than a quorum needs, two can get enough pre-votes while their requests cross, and their contest costs
-    /// several syncs. A turn lets a request arrive first. It is no longer than a sync, so quick disks do not wait.
+    /// several syncs. A turn lets a request arrive first, which is worth its time only on slow disks. A former leader comes last.
     fn awaits_turn(&self) -> bool {
         let (round_trip, others) = (self.round_trip(), self.0.rest.other_voters());
         let quorum = others.len().div_ceil(2) + 1;
@@ -310,11 +320,12 @@ impl Election {
         let mut followers =
             succession(self.0.group, others.into_iter().chain([self.0.own]), leader);
         followers.retain(|it| !self.0.peer_view.is_missing(*it));
-        if followers.len() <= quorum {
+        let sync = self.sync();
+        if followers.len() <= quorum || sync <= SYNC_SLOW {
             return false;
         }
         let lease = self.0.rest.lease().max(LEASE_ROUND_TRIPS * round_trip);
-        let turn = lease.min(self.sync());
+        let turn = lease.min(sync);
         let earlier = followers.iter().take_while(|it| **it != self.0.own);
         let wait: Duration = earlier.map(|_| turn).sum();
         let (now, mut ballot) = (Instant::now(), self.ballot());

@@ -102,9 +102,8 @@ impl Supervisor {
     async fn check_periodically(&self) {
         let (mut balance, mut preferred, mut available) = (Balance::new(), None, None);
         let mut losses = Losses::default();
-        let stored = self.group.metrics().vote;
         while self.group.is_running() {
-            self.publish(self.in_contact(stored).await);
+            self.publish(self.in_contact().await);
             self.group.update_campaigning();
             let now = self.group.preferred_leader();
             let peer_view = self.group.connections().peer_view();
@@ -128,19 +127,19 @@ impl Supervisor {
     }
 
     /// True while there is contact with the leader: a quorum answers if this node leads, otherwise this node hears
-    /// from the leader. A new leader's votes count as answers, unless it has only `stored` them before a restart.
-    async fn in_contact(&self, stored: Vote) -> bool {
+    /// from the leader. A new leader has time to get its first answers.
+    async fn in_contact(&self) -> bool {
         let silence_max = SILENCE_LEASES * self.group.lease();
-        if self.group.pulsed_within(silence_max) {
+        if self.group.pulsed_within(silence_max)
+            || self.group.election().has_just_ended(silence_max)
+        {
             return true;
         }
         let metrics = self.group.metrics();
         if self.group.leads() {
             let alone = metrics.membership_config.voter_ids().nth(1).is_none();
             let acked = metrics.last_quorum_acked;
-            if alone || acked.is_some() || metrics.vote == stored {
-                return alone || acked.is_some_and(|at| at.elapsed() < silence_max);
-            }
+            return alone || acked.is_some_and(|at| at.elapsed() < silence_max);
         }
         // The core does not answer while its disk hangs. What it heard before says nothing then.
         let raft = self.group.raft();

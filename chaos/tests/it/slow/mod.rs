@@ -10,7 +10,7 @@ use callers::{Callers, Crowd, LIBRARY, TARGET};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use turmoil::Sim;
@@ -327,7 +327,9 @@ impl Run<'_> {
         match self.case.blow {
             Blow::CutLink | Blow::FlapLink => vec![],
             Blow::KillTwo => vec![self.case.victim, self.neighbour()],
-            _ => vec![self.case.victim],
+            Blow::Kill | Blow::PowerCut | Blow::Pause | Blow::Stop | Blow::KeepOneLink => {
+                vec![self.case.victim]
+            }
         }
     }
 
@@ -650,36 +652,43 @@ fn nobody_waits_for_the_election_of_a_candidate_that_has_restarted() {
 
 /// Otherwise `weir ctl status` fails, and those who wait at the leader are sent away.
 #[test]
-fn a_new_leader_keeps_naming_itself_while_it_awaits_its_first_answer() {
-    let mut run = Run::start(Case {
-        nodes: 3,
-        shards: 24,
-        blow: Blow::Kill,
-        victim: NodeId(1),
-        ..Case::draw(0)
-    });
-    let slow = Conditions {
-        sync_delay_min: SECOND / 4,
-        sync_delay_max: SECOND / 4,
-        ..Conditions::default()
-    };
-    run.set_speed(slow, 2 * TICK);
-    run.strike();
-    let mut named = BTreeSet::new();
-    for _ in 0..120 {
-        run.pass(LOOK_EVERY);
-        for (node, shard) in
-            (run.survivors()).flat_map(|node| run.cluster.shards().map(move |it| (node, it)))
-        {
-            let now = run.cluster.inspect(node, shard, Group::positions).unwrap();
-            if now.leader == Some(node) {
-                named.insert((shard, now.term));
-            } else if now.role == Role::Leader {
-                assert!(!named.contains(&(shard, now.term)), "{shard:?}: {now:?}");
+fn a_new_leader_stays_known_while_it_awaits_its_first_answer() {
+    for sync in [SECOND / 4, 3 * SECOND / 2] {
+        let mut run = Run::start(Case {
+            nodes: 3,
+            shards: 24,
+            sync,
+            blow: Blow::Kill,
+            victim: NodeId(1),
+            ..Case::draw(0)
+        });
+        let slow = Conditions {
+            sync_delay_min: sync,
+            sync_delay_max: sync,
+            ..Conditions::default()
+        };
+        run.set_speed(slow, 2 * TICK);
+        run.strike();
+        let replicas = |node| run.cluster.shards().map(move |it| (node, it));
+        let replicas = Vec::from_iter(run.survivors().flat_map(replicas));
+        let (end, mut known) = (
+            run.sim.elapsed() + run.case.commit_within(),
+            BTreeMap::new(),
+        );
+        while run.sim.elapsed() < end {
+            run.pass(LOOK_EVERY);
+            for &(node, shard) in &replicas {
+                let now = run.cluster.inspect(node, shard, Group::positions).unwrap();
+                if now.leader.is_some_and(|it| it != run.case.victim) {
+                    known.insert((node, shard), now.term);
+                } else {
+                    let has_known = known.get(&(node, shard)) == Some(&now.term);
+                    assert!(!has_known, "{sync:?}, node {node}, {shard:?}: {now:?}");
+                }
             }
         }
+        assert_eq!(known.len(), replicas.len());
     }
-    assert_eq!(named.len(), 24);
 }
 
 /// One follower is cut off, and the link to the other stalls for less time than a follower waits for its leader.
