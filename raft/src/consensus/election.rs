@@ -247,7 +247,7 @@ impl Election {
         let candidate = candidate(request.vote);
         let backed = self.backed();
         let has_leader = self.hears_leader() || self.0.rest.expects_quorum();
-        let crossing = self.round_trip();
+        let (crossing, needs_all) = (self.round_trip(), self.needs_all(candidate));
         let mut ballot = self.ballot();
         // A restart has ended the candidate's election. All may campaign now, so that a node which keeps crashing is not always first.
         let has_restarted = (ballot.requester).is_some_and(|it| it.0 == candidate && it.1 != run);
@@ -259,9 +259,11 @@ impl Election {
         let gives_up = ballot.vote.map(self::candidate) == Some(candidate)
             && !ballot.pre_voted.contains(&candidate);
         let crosses = |at: Instant| at.elapsed() < crossing || ballot.asked.contains(&candidate);
+        // Where all are needed, a rival that has only pre-votes can refuse for itself. If it has given way, all would wait in vain.
+        let defends_itself = needs_all && ballot.awaits_request;
         let has_rival = match ballot.claim.filter(|(at, _)| crosses(*at)) {
             Some((_, rival)) => rival > precedence(request),
-            None => backed.is_some_and(|it| it != candidate || gives_up),
+            None => backed.is_some_and(|it| (it != candidate && !defends_itself) || gives_up),
         };
         if has_rival || has_leader {
             return false;
@@ -272,6 +274,15 @@ impl Election {
             ballot.awaits_request = true;
         }
         true
+    }
+
+    /// True if a `candidate` needs the pre-vote of every voter that answers this node.
+    fn needs_all(&self, candidate: NodeId) -> bool {
+        let others = self.0.rest.other_voters();
+        let answering = others
+            .iter()
+            .filter(|it| **it == candidate || !self.0.peer_view.is_missing(**it));
+        answering.count() <= others.len().div_ceil(2)
     }
 
     /// The candidate that this node backs now. One that no longer answers is not waited for, and this node gives up once it has lost.

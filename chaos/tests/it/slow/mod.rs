@@ -508,8 +508,8 @@ fn a_slow_majority_elects_a_leader_and_is_no_outage() {
 
 #[test]
 fn so_it_is_when_four_followers_contend() {
-    // Seed 33 splits the vote unless they take turns.
-    check(crate::seeds("FIVE_SEEDS", 33..36).map(Case::of_five));
+    // Seed 42 has split the vote, and in seed 44 the last three have given way to each other.
+    check(crate::seeds("FIVE_SEEDS", 42..45).map(Case::of_five));
 }
 
 #[test]
