@@ -9,8 +9,10 @@
 //! commits nothing. In the first term of an election on a healthy cluster, it is shorter than the election timeout. A candidate that
 //! can no longer win stops backing itself at once, whereas its voters wait out that time, unless it has restarted.
 //!
+//! Where a candidate [needs every voter](Election::needs_all) that answers, a node that has given only a pre-vote may give another.
+//!
 //! On slow links, pre-votes are also refused while a follower awaits its next heartbeat, or a leader [expects](Rest::expects_quorum)
-//! its quorum. The followers of a large group [take turns](Election::awaits_turn) there to ask for them.
+//! its quorum. If disks are slow too, the followers of a large group [take turns](Election::awaits_turn) to ask for them.
 //!
 //! Votes are never refused here, so none of this bears on safety.
 
