@@ -532,6 +532,12 @@ impl Rules {
         self.includes(Rules::V6)
     }
 
+    /// The first calls of all account queues that are due are recorded before any call moves. Before, the queue that was checked
+    /// first could take all the room of a reset from an older call in another queue, unless a sweep had come in between.
+    pub(crate) const fn records_heads_before_moves(self) -> bool {
+        self.includes(Rules::V6)
+    }
+
     /// A lapsed ticket is kept for a time that begins when its caller is late. Before, that time began with the next sweep, so
     /// the asks of others decided how long a place was kept, and a ticket that a policy had made too large got none.
     pub(crate) const fn dates_lapses(self) -> bool {

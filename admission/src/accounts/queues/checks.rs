@@ -60,8 +60,21 @@ impl Queues {
             return;
         };
         queue.order.sweep_idle(now);
-        let (account, is_empty, is_new_head) =
-            (queue.account, queue.members.count == 0, queue.head != head);
+        let is_empty = queue.members.count == 0;
+        self.relist(now, id, head, is_empty);
+    }
+
+    /// Records the first call of the account queue `id` before its check. If that has changed, the account's queues are checked.
+    pub(crate) fn set_head(&mut self, now: Time, id: QueueId, head: Option<Head>) {
+        self.relist(now, id, head, false);
+    }
+
+    /// Lists a queue among those of its account by a new `head`, or drops it if it `is_empty`.
+    fn relist(&mut self, now: Time, id: QueueId, head: Option<Head>, is_empty: bool) {
+        let Some(queue) = self.by_id.get_mut(id) else {
+            return;
+        };
+        let (account, is_new_head) = (queue.account, queue.head != head);
         if !is_empty && !is_new_head {
             return;
         }

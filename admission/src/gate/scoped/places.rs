@@ -312,6 +312,14 @@ impl Target {
 
     #[inline(never)]
     fn balance_due(&mut self, now: Time) -> bool {
+        if self.accounts.routes_fork() && self.rules.records_heads_before_moves() {
+            // A queue's calls give way to the heads of the others, which must not be those of the last check.
+            let due = self.accounts.queues().all_due(now);
+            for id in Vec::from_iter(due.take(SWEEP_PER_OPERATION_MAX)) {
+                let head = self.head_of(id);
+                self.accounts.queues_mut().set_head(now, id, head);
+            }
+        }
         (0..SWEEP_PER_OPERATION_MAX).any(|_| {
             let due = self.accounts.queues().next_due(now);
             due.map(|id| self.balance_queue(now, id)).is_none()
