@@ -520,8 +520,8 @@ impl Rules {
 
 /// Version 6, for changes that should be harmless.
 impl Rules {
-    /// A policy that only renames limits leaves the queues as they are. Before, it made the account queues anew, which forgot
-    /// whose turn it was.
+    /// A policy that only renames limits leaves the queues and the tenants' own caps as they are. Before, it made the account
+    /// queues anew, which forgot whose turn it was, and limits that count alike all got the lowest of a tenant's caps.
     pub(crate) const fn keeps_turns_through_renaming(self) -> bool {
         self.includes(Rules::V6)
     }

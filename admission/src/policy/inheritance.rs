@@ -6,11 +6,12 @@
 //! 2. the limits that leave and count exactly as it does, so that it has only renamed them;
 //! 3. the limits that leave without any successor so far, and count some of the same calls.
 //!
-//! A predecessor always has the same dimension and the same `each`.
+//! A predecessor always has the same dimension and the same `each`. If a policy changes only names, each limit succeeds just the
+//! one in its place, also where several count alike.
 
 use crate::lean::Tree as _;
 use crate::types::pattern::have_common_match;
-use crate::{LimitName, Policy, ScopedKind, ScopedLimit};
+use crate::{LimitName, Policy, Rules, ScopedKind, ScopedLimit};
 use std::collections::BTreeSet;
 
 /// What one scoped limit of a new policy takes from the old one.
@@ -24,7 +25,18 @@ pub(crate) struct Inheritance {
 
 impl Policy {
     /// What each of its scoped limits inherits from the `old` policy; `None` for those that are no quotas.
-    pub(crate) fn inheritances(&self, old: &Policy) -> Vec<Option<Inheritance>> {
+    pub(crate) fn inheritances(&self, old: &Policy, rules: Rules) -> Vec<Option<Inheritance>> {
+        let mut inheritances = self.inheritances_by_keys(old);
+        if rules.keeps_turns_through_renaming() && self.only_renames(old) {
+            for (at, inheritance) in inheritances.iter_mut().enumerate() {
+                (inheritance.iter_mut()).for_each(|it| it.predecessors = vec![at]);
+            }
+        }
+        inheritances
+    }
+
+    /// The inheritances that follow from the keys of the limits, whatever their order.
+    fn inheritances_by_keys(&self, old: &Policy) -> Vec<Option<Inheritance>> {
         let (old, new) = (&old.scoped_limits, &self.scoped_limits);
         let named = new
             .iter()
@@ -73,7 +85,7 @@ impl Policy {
         };
         named_as_before == *old
             && self
-                .inheritances(old)
+                .inheritances_by_keys(old)
                 .into_iter()
                 .enumerate()
                 .all(succeeds_itself)

@@ -57,7 +57,7 @@ impl Accounts {
         self.setup.secret.get_or_insert(secret);
         self.setup.retired.retain(|(until, _)| *until > now);
         let overlapping = self.used_by_overlapping(now, policy);
-        let mut inheritances = policy.inheritances(former);
+        let mut inheritances = policy.inheritances(former, self.rules);
         let predecessors = if self.rules.inherits_from_predecessors() {
             self.pass_own_caps((former, policy), &inheritances);
             self.predecessors(&inheritances)
@@ -135,7 +135,7 @@ impl Accounts {
         (former, policy): (&Policy, &Policy),
         dimensions: &Dimensions,
     ) {
-        self.pass_own_caps((former, policy), &policy.inheritances(former));
+        self.pass_own_caps((former, policy), &policy.inheritances(former, self.rules));
         for (tracked, limit) in self.setup.limits.iter_mut().zip(&policy.scoped_limits) {
             if let Some(shared) = &mut tracked.meter {
                 shared.meters.rename([&limit.name]);

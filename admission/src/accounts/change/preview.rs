@@ -18,7 +18,7 @@ impl Accounts {
         now: Time,
         (former, policy): (&Policy, &Policy),
     ) -> Vec<QuotaChange> {
-        let inheritances = policy.inheritances(former);
+        let inheritances = policy.inheritances(former, self.rules);
         let revived = self.revived(now, (former, policy), &inheritances);
         let limits = policy.scoped_limits.iter().zip(inheritances).zip(revived);
         let changes = limits.filter_map(|((limit, inheritance), revived)| {
@@ -76,7 +76,8 @@ impl Accounts {
         if !former.scoped_limits.iter().any(|it| it.is_credit()) {
             return Vec::new();
         }
-        let continued = self.continued(now, (former, policy), &policy.inheritances(former));
+        let inheritances = policy.inheritances(former, self.rules);
+        let continued = self.continued(now, (former, policy), &inheritances);
         let is_kept = |id| continued.iter().flatten().any(|(_, it)| it.id == id);
         let limits = self.setup.limits.iter().zip(&former.scoped_limits);
         let lost = limits.filter(|(tracked, limit)| limit.is_credit() && !is_kept(tracked.id));
