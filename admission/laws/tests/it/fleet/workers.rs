@@ -15,6 +15,11 @@ const DUPLICATE_AFTER: Micros = 2 * MS;
 /// The time that a worker takes to go on after a call that it has given up.
 const SETBACK: Micros = 800 * MS;
 
+/// A prepaid ask has an id of its own, under which no call is ever reported.
+fn may_prepay(ending: Ending) -> bool {
+    !matches!(ending, Ending::AnswerLost(_))
+}
+
 /// How far a worker has got.
 #[derive(Default)]
 pub(super) struct Progress {
@@ -53,6 +58,7 @@ impl Fleet<'_> {
             Some((first, mut ask)) => {
                 (ask.attempt, ask.ask) = (ask.attempt + 1, 0);
                 let ending = call.ending;
+                ask.calls *= u32::from(may_prepay(ending));
                 (DrawnCall { ending, ..first }, ask)
             }
             None => (call.clone(), self.first_ask(worker, &call)),
@@ -93,8 +99,7 @@ impl Fleet<'_> {
         ];
         let priorities = &self.policy().priorities;
         let id = format!("w{worker}-{}", self.workers[worker].calls_begun);
-        // A prepaid ask has an id of its own, under which no call is ever reported.
-        let may_prepay = !plan.is_confined && !matches!(call.ending, Ending::AnswerLost(_));
+        let may_prepay = !plan.is_confined && may_prepay(call.ending);
         Admit {
             target: target(),
             tenant: name!(TenantName, plan.tenant),
