@@ -48,7 +48,7 @@
 //! | `collections/`, `types/` | the containers and values from which the rest is built |
 //!
 //! [`limits`] has every bound with its reason.
-//! `rules.rs` is the history of the [`Rules`]: logs of older versions have to replay exactly, so the code keeps their
+//! `rules` is the history of the [`Rules`]: logs of older versions have to replay exactly, so the code keeps their
 //! behaviour, each difference behind a named predicate.
 //!
 //! # How it is checked

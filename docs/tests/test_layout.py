@@ -67,8 +67,8 @@ def test_only_the_predicates_of_the_rules_compare_with_a_version() -> None:
     version, comparison = r"(?:\w+::)*Rules::V\d+", r" (?:[<>]=?|[=!]=) "
     compares = re.compile(rf"{comparison}{version}|{version}{comparison}|\.includes\({version}")
     # The model is a second opinion, so it shares no predicate with the rules.
-    exempt = re.compile(r"^admission/src/rules\.rs$|^admission/model/|/tests[/.]")
+    exempt = re.compile(r"^admission/src/rules/|^admission/model/|/tests[/.]")
     files = [it for it in SOURCES if it.suffix == ".rs"]
     found = [str(it) for it in files if compares.search((ROOT / it).read_text())]
-    assert "admission/src/rules.rs" in found
+    assert "admission/src/rules/v2.rs" in found
     assert [it for it in found if not exempt.search(it)] == []
