@@ -23,6 +23,18 @@ impl Queues {
         }
     }
 
+    /// The queues that are due for a check at `now`, among the first [`SIBLINGS_CHECKED_MAX`] of the account that the queue `id`
+    /// belongs to. Empty if that account has no other queue.
+    pub(crate) fn due_with(&self, now: Time, id: QueueId) -> Vec<QueueId> {
+        let siblings = (self.by_id.get(id)).and_then(|it| self.by_account.get(&it.account));
+        let queues = siblings.map(|it| &it.queues).filter(|it| it.len() > 1);
+        let first = queues.into_iter().flatten().take(SIBLINGS_CHECKED_MAX);
+        let check_at = |id: QueueId| self.by_id.get(id)?.check_at;
+        let ids = first.map(|(_, id)| *id);
+        ids.filter(|id| check_at(*id).is_some_and(|at| at <= now))
+            .collect()
+    }
+
     /// Schedules an immediate check of all queues, because any account may have changed.
     pub(in crate::accounts) fn check_all(&mut self, now: Time) {
         for id in Vec::from_iter(self.by_id.sorted().map(|(id, _)| id)) {

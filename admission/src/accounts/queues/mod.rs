@@ -297,11 +297,6 @@ impl Queues {
             .map(|(_, id)| *id)
     }
 
-    /// All account queues that are due for a check at `now`, the most overdue first.
-    pub(crate) fn all_due(&self, now: Time) -> impl Iterator<Item = QueueId> {
-        self.due.range(..=(now, QueueId::MAX)).map(|(_, id)| *id)
-    }
-
     /// For each priority in the account queue `id`, the keys of the first and the last of its calls that have this
     /// `standing`. Priorities without such a call are skipped.
     pub(crate) fn ends(

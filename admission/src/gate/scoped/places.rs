@@ -312,14 +312,6 @@ impl Target {
 
     #[inline(never)]
     fn balance_due(&mut self, now: Time) -> bool {
-        if self.accounts.routes_fork() && self.rules.records_heads_before_moves() {
-            // A queue's calls give way to the heads of the others, which must not be those of the last check.
-            let due = self.accounts.queues().all_due(now);
-            for id in Vec::from_iter(due.take(SWEEP_PER_OPERATION_MAX)) {
-                let head = self.head_of(id);
-                self.accounts.queues_mut().set_head(now, id, head);
-            }
-        }
         (0..SWEEP_PER_OPERATION_MAX).any(|_| {
             let due = self.accounts.queues().next_due(now);
             due.map(|id| self.balance_queue(now, id)).is_none()
@@ -356,6 +348,13 @@ impl Target {
 
     /// Moves one call of a queue, which then stays due, or else says when to check it next.
     fn balance_queue(&mut self, now: Time, id: QueueId) {
+        if self.rules.records_heads_before_moves() {
+            // The queue's calls give way to the heads of its siblings, which may have changed since their last checks.
+            for due in self.accounts.queues().due_with(now, id) {
+                let head = self.head_of(due);
+                self.accounts.queues_mut().set_head(now, due, head);
+            }
+        }
         match self.next_move(now, id) {
             Ok(Move::StandAside(key)) => self.stand_aside(now, key),
             Ok(Move::Reroute(key)) => {
