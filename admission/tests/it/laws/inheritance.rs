@@ -198,6 +198,20 @@ fn predecessors<'a>(old: &'a Policy, new: &Policy) -> Vec<Vec<&'a ScopedLimit>> 
             }));
         }
     }
+    let unnamed = |it: &ScopedLimit| ScopedLimit {
+        name: name(0),
+        inherits: None,
+        ..it.clone()
+    };
+    let (olds, news) = (old.scoped_limits.iter(), new.scoped_limits.iter());
+    let keeps_use =
+        |(old, new): (&ScopedLimit, &ScopedLimit)| !new.begins_empty || old.name == new.name;
+    let only_renames = olds.clone().map(unnamed).eq(news.clone().map(unnamed))
+        && olds.clone().zip(news).all(keeps_use)
+        && olds.clone().zip(&found).all(|(it, all)| all.contains(&it));
+    if only_renames {
+        return olds.map(|it| vec![it]).collect();
+    }
     found
 }
 
