@@ -74,6 +74,7 @@ enum Act {
     },
     Report {
         call: usize,
+        /// 0 for a call that was not sent.
         tokens: u64,
     },
     /// Advances cluster time.
@@ -93,7 +94,7 @@ fn act() -> impl Strategy<Value = Act> {
             Act::Release { grant, actual, outcome }
         }),
         1 => (0..6usize).prop_map(|call| Act::Cancel { call }),
-        1 => (0..6usize, 1..100u64).prop_map(|(call, tokens)| Act::Report { call, tokens }),
+        1 => (0..6usize, prop_oneof![3 => 1..100u64, 1 => Just(0)]).prop_map(|(call, tokens)| Act::Report { call, tokens }),
         3 => (0..8_000_000u64).prop_map(Act::Wait),
         1 => Just(Act::Minute),
         1 => Just(Act::Restart),
@@ -246,7 +247,7 @@ impl World {
             (
                 Act::Report { call, tokens },
                 Outcome::Worker(WorkerOutcome::Report(ReportOutcome::Charged)),
-            ) => {
+            ) if *tokens > 0 => {
                 let sum = self.sum(*call);
                 (sum.ungated, sum.charged) = (sum.ungated + 1, sum.charged + tokens);
             }
@@ -376,7 +377,11 @@ impl World {
                     actual: tokens(*size),
                     age: 0,
                     labels: weir_admission::Labels::NONE,
-                    outcome: CallOutcome::Ok,
+                    outcome: if *size > 0 {
+                        CallOutcome::Ok
+                    } else {
+                        CallOutcome::NotSent
+                    },
                     cost: Amounts::default(),
                     cost_max: Amounts::default(),
                     billing: Billing::default(),
