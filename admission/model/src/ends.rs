@@ -357,7 +357,7 @@ impl Target {
                         ReportOutcome::Already,
                     )));
                 }
-                Has::Grant(id) if mine => return Ok(self.settle_report(id, report)),
+                Has::Grant(id) if mine => return Ok(self.settle_report(id, report, class)),
                 Has::Report | Has::Grant(_) | Has::Nothing | Has::Ticket(_) => {}
             }
         }
@@ -367,8 +367,14 @@ impl Target {
         )))
     }
 
-    fn settle_report(&mut self, id: GrantId, report: &Report) -> Outcome {
+    fn settle_report(&mut self, id: GrantId, report: &Report, class: usize) -> Outcome {
+        let ends_one_call = self.rules >= Rules::V6 && report.outcome != CallOutcome::NotSent;
         let outcome = match self.grants.get(&id) {
+            Some(Record::Live(it)) if ends_one_call && it.charge.calls > 0 && it.step.is_none() => {
+                self.finish(id, &Units::new(), CallOutcome::NotSent, None);
+                self.count_report(report, class);
+                ReportOutcome::Settled
+            }
             Some(Record::Live(_)) => {
                 self.finish(
                     id,
@@ -399,7 +405,8 @@ impl Target {
         [theirs.collect(), billed.collect()].map(without_zeros)
     }
 
-    fn charge_report(&mut self, report: &Report, class: usize) {
+    /// Counts a reported call in the limits and in its tenant's turns.
+    fn count_report(&mut self, report: &Report, class: usize) {
         let [units, billed] = self.reported_units(report);
         let share = self.share(&units);
         let now = self.now;
@@ -417,6 +424,11 @@ impl Target {
             self.queue_mut(&queue).finish += step;
             self.queue_mut(&queue).tag += step;
         }
+    }
+
+    fn charge_report(&mut self, report: &Report, class: usize) {
+        self.count_report(report, class);
+        let queue = (report.tenant.clone(), report.priority.clone());
         let name = (report.tenant.clone(), report.admission_id.clone());
         if let Some(call) = self.calls.get_mut(&name)
             && call.attempt != report.attempt

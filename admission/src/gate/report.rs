@@ -14,7 +14,7 @@ use crate::types::time::Time;
 use crate::types::units::Units;
 use crate::{
     Amounts, Booked, CallOutcome, EstimateCause, Forecast, GrantId, Labels, Limit, Micros, Policy,
-    Refusal, ReleaseOutcome, Report, ReportOutcome, Settlement,
+    PrepaidCalls, Refusal, ReleaseOutcome, Report, ReportOutcome, Settlement,
 };
 
 /// A call sent ungated, with its names resolved.
@@ -101,7 +101,15 @@ impl Target {
         };
         let id = self.books.bookings.replaced(of_attempt).or_else(newest)?;
         let grant = self.grants.live(id)?;
-        (grant.basis()?.attempt == attempt).then_some(grant.debits.as_deref()?)
+        let is_its = grant.basis()?.attempt == attempt && !self.is_unheard_prepaid(grant);
+        is_its.then_some(grant.debits.as_deref()?)
+    }
+
+    /// True if a report of this grant's attempt shows that none of its prepaid calls has started. A holder tells of them in steps.
+    fn is_unheard_prepaid(&self, grant: &Grant) -> bool {
+        self.rules.refunds_unheard_prepaid_grants()
+            && grant.prepaid.is_some()
+            && grant.last_step().is_none()
     }
 
     /// Charges an ungated call once, or corrects what an earlier report or a grant of its attempt was booked at.
@@ -175,19 +183,22 @@ impl Target {
         Ok(ReportOutcome::Charged)
     }
 
-    /// Releases the grant of a reported call's attempt. If the call went elsewhere, the grant is refunded and the call charged.
+    /// Releases the grant of a reported call's attempt. If the call went elsewhere, or the grant was for many calls, the grant is
+    /// refunded and the call charged.
     fn release_reported(
         &mut self,
         now: Time,
         id: GrantId,
         call: &Ungated<'_>,
-        journal: Journal<'_>,
+        mut journal: Journal<'_>,
     ) -> Result<ReleaseOutcome, Refusal> {
         let unused = self.grants.live(id).filter(|grant| {
             let debits = grant.debits.as_deref();
             debits.is_some_and(|it| call.went_elsewhere(self.policies.settings(), it))
+                || (call.end.outcome != CallOutcome::NotSent && self.is_unheard_prepaid(grant))
         });
-        let Some(refunded) = unused.map(|it| it.charge.units) else {
+        let Some((refunded, is_prepaid)) = unused.map(|it| (it.charge.units, it.prepaid.is_some()))
+        else {
             let released = self.release(now, id, call.id.owner, call.end, journal)?;
             return Ok(released.outcome);
         };
@@ -196,7 +207,15 @@ impl Target {
             refunded,
             is_counted: false,
         };
-        self.charge_ungated(now, call, instead, journal);
+        self.charge_ungated(now, call, instead, journal.as_deref_mut());
+        if let Some(Some(settlement)) = journal.filter(|_| is_prepaid) {
+            // The calls of a prepaid grant are counted only when they are known to have started.
+            settlement.prepaid = Some(PrepaidCalls {
+                started: 1,
+                ended: 1,
+                ..PrepaidCalls::default()
+            });
+        }
         Ok(ReleaseOutcome::Applied)
     }
 

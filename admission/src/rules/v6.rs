@@ -71,7 +71,7 @@ impl Rules {
         self.includes(Rules::V6)
     }
 
-    /// The first calls of all account queues that are due are recorded before any call moves. Before, the queue that was checked
+    /// The first calls of an account's queues are recorded before any of their calls moves. Before, the queue that was checked
     /// first could take all the room of a reset from an older call in another queue, unless a sweep had come in between.
     pub(crate) const fn records_heads_before_moves(self) -> bool {
         self.includes(Rules::V6)
@@ -109,6 +109,12 @@ impl Rules {
     /// A call that is reported at another upstream than that of its expired grant is one call in the ledger. Before, it was
     /// two, with the right price.
     pub(crate) const fn counts_moved_calls_once(self) -> bool {
+        self.includes(Rules::V6)
+    }
+
+    /// A call that is reported in place of a prepaid grant whose answer was lost counts as one call. Before, it ended the grant,
+    /// so all of that grant's calls were charged and billed.
+    pub(crate) const fn refunds_unheard_prepaid_grants(self) -> bool {
         self.includes(Rules::V6)
     }
 

@@ -277,6 +277,11 @@ impl Auditor {
             (Some(id), _) if self.correct_booking(id, &end) => ReportOutcome::Settled,
             (Some(_), _) => ReportOutcome::Already,
             (None, _) if is_repeated => ReportOutcome::Already,
+            (None, Some(id)) if end.outcome != CallOutcome::NotSent && self.is_unheard(id) => {
+                self.end_all(id, CallOutcome::NotSent, &Amounts::default());
+                self.charge_ungated(report, &end);
+                ReportOutcome::Settled
+            }
             (None, Some(id)) => {
                 self.hold(report.outcome);
                 self.finish(id, &end);
@@ -290,6 +295,12 @@ impl Auditor {
             }
         };
         same("the answer", told, expected)
+    }
+
+    /// The holder of a prepaid grant reports no call singly, so one that does has never heard of the grant.
+    fn is_unheard(&self, id: GrantId) -> bool {
+        let grant = &self.grants[&id];
+        grant.calls > 0 && grant.steps.is_none()
     }
 
     /// Such a call is kept like an ended grant, under an id that no grant has.

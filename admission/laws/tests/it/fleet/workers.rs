@@ -3,7 +3,7 @@
 use super::{Fleet, PATIENCE, Slot, Task};
 use crate::scenario::{DrawnCall, Ending, Route};
 use crate::units::{
-    INPUT, MS, OUTPUT, REQUESTS, UPSTREAMS, amounts, dimension, labels, name, target, value,
+    INPUT, MS, OUTPUT, REQUESTS, SECOND, UPSTREAMS, amounts, dimension, labels, name, target, value,
 };
 use weir_admission::{
     Admit, AdmitOutcome, AskName, Deferred, Micros, Operation, Outcome, Routing, WorkerOperation,
@@ -15,9 +15,9 @@ const DUPLICATE_AFTER: Micros = 2 * MS;
 /// The time that a worker takes to go on after a call that it has given up.
 const SETBACK: Micros = 800 * MS;
 
-/// A prepaid ask has an id of its own, under which no call is ever reported.
+/// A prepaid grant that has expired stays booked as an estimate, and no later report corrects that.
 fn may_prepay(ending: Ending) -> bool {
-    !matches!(ending, Ending::AnswerLost(_))
+    !matches!(ending, Ending::AnswerLost(reported_after) if reported_after > 60 * SECOND)
 }
 
 /// How far a worker has got.

@@ -281,8 +281,9 @@ impl Observer {
         let key = (report.admission_id.clone(), report.attempt);
         self.waiting
             .retain(|(id, attempt), _| *id != key.0 || *attempt > key.1);
-        let went_elsewhere = |it: &Charge| !it.is_final && it.caller.labels != report.labels;
-        let is_new = self.charges.get(&key).is_none_or(went_elsewhere);
+        let is_unused =
+            |it: &Charge| !it.is_final && (it.is_prepaid || it.caller.labels != report.labels);
+        let is_new = self.charges.get(&key).is_none_or(is_unused);
         if is_new {
             self.refund(&key);
             let caller = Caller {
