@@ -54,7 +54,8 @@ def compile_binary(binary: Binary, workspace: Path, platform: Platform) -> Path:
     # Asked to strip debug information, Zig also drops the names of functions, and a node's backtrace would be empty.
     strips_afterwards = platform.is_linux and not binary.is_module
     if strips_afterwards:
-        env[f"CARGO_PROFILE_{binary.profile.upper()}_STRIP"] = "none"
+        # Cargo ignores a profile's own `strip` for a package that has any setting of its own.
+        arguments += ["--config", f'profile.{binary.profile}.package.{binary.package}.strip="none"']
     if platform.is_linux:
         subcommand = "rustc" if binary.is_module else "zigbuild"
         command = ["cargo-zigbuild", subcommand, "--target", f"{platform.rust_target}.{OLDEST_GLIBC}", *arguments]
