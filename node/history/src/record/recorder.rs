@@ -219,8 +219,8 @@ impl Entry<'_> {
     fn report(&mut self, it: &Report, settlement: Option<&Settlement>, terms: &Terms) {
         let call = (&it.target, &it.tenant, &it.principal, &*it.admission_id);
         self.waiting.end(call, self.stamp);
-        if it.outcome == CallOutcome::NotSent {
-            // A routed caller thus closes its attempt, and reports the call under the next one.
+        if it.outcome == CallOutcome::NotSent && settlement.is_some() {
+            // A routed caller thus closes its attempt, and reports the call under the next. Rules without bookings charge it anyway.
             return;
         }
         let row = (self.minute).row(CountsKey::of(&it.target, &it.tenant, &it.priority));
