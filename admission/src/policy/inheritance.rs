@@ -6,8 +6,8 @@
 //! 2. the limits that leave and count exactly as it does, so that it has only renamed them;
 //! 3. the limits that leave without any successor so far, and count some of the same calls.
 //!
-//! A predecessor always has the same dimension and the same `each`. If a policy changes only names, each limit succeeds just the
-//! one in its place, also where several count alike.
+//! A predecessor always has the same dimension and the same `each`. If a policy [only renames](Policy::only_renames) limits, each
+//! succeeds just the one in its place, also where several count alike.
 
 use crate::lean::Tree as _;
 use crate::types::pattern::have_common_match;

@@ -71,8 +71,8 @@ impl Rules {
         self.includes(Rules::V6)
     }
 
-    /// The first calls of an account's queues are recorded before any of their calls moves. Before, the queue that was checked
-    /// first could take all the room of a reset from an older call in another queue, unless a sweep had come in between.
+    /// The heads of the due ones among an account's first queues are recorded before a call moves. Before, the queue that was
+    /// checked first could take new room from an older call in another queue, unless a sweep had come in between.
     pub(crate) const fn records_heads_before_moves(self) -> bool {
         self.includes(Rules::V6)
     }
