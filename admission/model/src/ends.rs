@@ -27,6 +27,7 @@ impl ModelCall {
             attempt,
             ask,
             closed: Vec::new(),
+            replaced: Vec::new(),
             has: Has::Nothing,
             forget_at: 0,
         }
@@ -49,6 +50,9 @@ impl ModelCall {
     pub(super) fn open(&mut self, attempt: u64, ask: u32) -> bool {
         let charged = matches!(self.has, Has::Grant(_) | Has::Report);
         self.close(self.attempt, charged);
+        if let Has::Grant(id) = self.has {
+            self.replaced.push((self.attempt, self.ask, id));
+        }
         self.attempt = attempt;
         self.ask = ask;
         charged
@@ -57,6 +61,7 @@ impl ModelCall {
     /// Makes all asks of an attempt stale.
     fn close(&mut self, attempt: u64, charged: bool) {
         self.closed.retain(|closed| closed.0 != attempt);
+        self.replaced.retain(|replaced| replaced.0 != attempt);
         self.closed.push((attempt, charged));
         if self.closed.len() > CLOSED_MAX {
             self.closed.remove(0);
@@ -253,7 +258,16 @@ impl Target {
             return Err(Refusal::NotOwner);
         }
         let outcome = if call.was_closed(cancel.attempt).is_some() {
-            CancelOutcome::Stale
+            let is_covered = |it: &&(u64, u32, _)| (it.0, it.1) == (cancel.attempt, cancel.ask);
+            let replaced = call.replaced.iter().find(is_covered).map(|it| it.2);
+            if replaced.is_some_and(|id| self.rules >= Rules::V6 && self.refund_unused(id)) {
+                let call = self.calls.get_mut(&name);
+                call.into_iter()
+                    .for_each(|it| it.close(cancel.attempt, false));
+                CancelOutcome::GrantRefunded
+            } else {
+                CancelOutcome::Stale
+            }
         } else if call.attempt != cancel.attempt {
             // Other attempts keep what they have.
             call.close(cancel.attempt, false);
@@ -281,18 +295,26 @@ impl Target {
                 self.drop_ticket(name);
                 CancelOutcome::PlaceDropped
             }
-            Has::Grant(id) if matches!(self.grants.get(&id), Some(Record::Live(it)) if it.step.is_some()) => {
-                CancelOutcome::Nothing
-            }
-            Has::Grant(id) => match self.end(id, false) {
-                None => CancelOutcome::Nothing,
-                Some(grant) => {
-                    self.settle(&grant, (None, false), None, true);
-                    self.deactivate(name);
-                    CancelOutcome::GrantRefunded
+            Has::Grant(id) => {
+                if !self.refund_unused(id) {
+                    return CancelOutcome::Nothing;
                 }
-            },
+                self.deactivate(name);
+                CancelOutcome::GrantRefunded
+            }
         }
+    }
+
+    /// Refunds a grant if it is live and has had no step. True if it has done so.
+    fn refund_unused(&mut self, id: GrantId) -> bool {
+        if matches!(self.grants.get(&id), Some(Record::Live(it)) if it.step.is_some()) {
+            return false;
+        }
+        let Some(grant) = self.end(id, false) else {
+            return false;
+        };
+        self.settle(&grant, (None, false), None, true);
+        true
     }
 
     pub(super) fn extend(&mut self, extend: &Extend) -> Answer {
@@ -341,11 +363,15 @@ impl Target {
 
     fn first_report(&mut self, report: &Report, class: usize) -> Answer {
         let name = (report.tenant.clone(), report.admission_id.clone());
-        if let Some(call) = self.calls.get(&name) {
+        if let Some(call) = self.calls.get_mut(&name) {
             if !may_act(&report.principal, &call.owner) {
                 return Err(Refusal::NotOwner);
             }
             if call.was_closed(report.attempt) == Some(true) {
+                if self.rules >= Rules::V6 && call.replaced.iter().any(|it| it.0 == report.attempt)
+                {
+                    call.close(report.attempt, true);
+                }
                 return Ok(Outcome::Worker(WorkerOutcome::Report(
                     ReportOutcome::Settled,
                 )));

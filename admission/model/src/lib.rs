@@ -150,6 +150,8 @@ struct ModelCall {
     ask: u32,
     /// Earlier attempts, and whether each left a charge.
     closed: Vec<(u64, bool)>,
+    /// Those of them that had a grant, each with its last ask.
+    replaced: Vec<(u64, u32, GrantId)>,
     has: Has,
     forget_at: u64,
 }

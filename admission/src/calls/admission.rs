@@ -1,6 +1,5 @@
 //! The record of one call.
 
-use crate::GrantId;
 use crate::collections::digest_map::{Epoch, Record};
 use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer, canonical};
 use crate::limits::CLOSED_ATTEMPTS_MAX;
@@ -8,6 +7,7 @@ use crate::queue::QueueKey;
 use crate::queue::ticket::Ticket;
 use crate::types::owner::Owner;
 use crate::types::time::Time;
+use crate::{GrantId, Rules};
 
 /// Keyed digest of a tenant and an admission id.
 pub(crate) type AdmissionKey = u128;
@@ -34,8 +34,8 @@ pub(crate) struct Admission {
     pub(crate) attempt: u64,
     /// The highest ask seen of this attempt.
     pub(crate) ask: u32,
-    /// Earlier attempts, oldest first, and whether each left a charge.
-    closed: Vec<(u64, bool)>,
+    /// Earlier attempts, oldest first.
+    closed: Vec<(u64, Left)>,
     pub(crate) state: AdmissionState,
     /// When to forget the call, if it is inactive or reported.
     pub(crate) forget_at: Time,
@@ -53,6 +53,16 @@ pub(crate) enum AdmissionState {
     Granted(GrantId),
     /// A charge: its attempt was sent ungated.
     Reported,
+}
+
+/// What an earlier attempt of a call has left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Left {
+    Nothing,
+    /// A charge that no cancel takes back.
+    Charge,
+    /// A grant, live or ended, with the number of the attempt's last ask.
+    Grant(GrantId, u32),
 }
 
 impl Admission {
@@ -93,19 +103,28 @@ impl Admission {
         Some(id)
     }
 
+    /// The grant that this attempt has or had, as far as a further message of it can still end that.
+    pub(crate) fn grant_of(&self, attempt: u64) -> Option<GrantId> {
+        match self.closed_attempt(attempt) {
+            Some(Left::Grant(id, _)) => Some(id),
+            Some(Left::Nothing | Left::Charge) => None,
+            None => self.grant().filter(|_| self.attempt == attempt),
+        }
+    }
+
     /// Makes all asks of an attempt stale, known or not.
-    pub(super) fn close_attempt(&mut self, attempt: u64, charged: bool) {
+    pub(super) fn close_attempt(&mut self, attempt: u64, left: Left) {
         self.closed.retain(|(closed, _)| *closed != attempt);
         if self.closed.len() >= CLOSED_ATTEMPTS_MAX {
             self.closed.remove(0);
         }
-        self.closed.push((attempt, charged));
+        self.closed.push((attempt, left));
     }
 
-    /// Whether an attempt was closed, and if so, whether it left a charge.
-    pub(super) fn closed_attempt(&self, attempt: u64) -> Option<bool> {
+    /// What an attempt has left; `None` unless it was closed.
+    pub(super) fn closed_attempt(&self, attempt: u64) -> Option<Left> {
         let closed = self.closed.iter().find(|(closed, _)| *closed == attempt);
-        closed.map(|(_, charged)| *charged)
+        closed.map(|(_, left)| *left)
     }
 }
 
@@ -150,6 +169,31 @@ impl Canonical for AdmissionState {
             2 => Canonical::take(from).map(AdmissionState::Granted),
             3 => Ok(AdmissionState::Reported),
             4.. => Err(error),
+        }
+    }
+}
+
+impl Canonical for Left {
+    fn put(&self, out: &mut Writer) {
+        match self {
+            Left::Nothing => out.push(0),
+            Left::Charge => out.push(1),
+            Left::Grant(id, last_ask) => {
+                out.push(2);
+                id.put(out);
+                last_ask.put(out);
+            }
+        }
+    }
+    fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let error = from.expected("what an attempt has left");
+        match u8::take(from)? {
+            0 => Ok(Left::Nothing),
+            1 => Ok(Left::Charge),
+            2 if from.format().includes(Rules::V6) => {
+                Ok(Left::Grant(GrantId::take(from)?, u32::take(from)?))
+            }
+            2.. => Err(error),
         }
     }
 }

@@ -3,10 +3,11 @@
 //! Asks are numbered within their attempt. Attempts have no order: an ask of an unknown one is taken for the newest,
 //! but a cancel or report of an unknown one may be older, and leaves the known one alone.
 
+use super::admission::Left;
 use super::{Admission, AdmissionState, AskId, Calls};
 use crate::planted::Bug;
 use crate::queue::QueueKey;
-use crate::{GrantId, Refusal};
+use crate::{GrantId, Refusal, Rules};
 
 /// How an ask relates to the earlier asks of its call.
 pub(crate) enum Asked {
@@ -36,7 +37,9 @@ pub(crate) enum Cancelled {
     Grant(GrantId),
     /// The call has nothing that this cancel could take back.
     Nothing,
-    /// A newer ask or attempt.
+    /// The grant, live or ended, that the cancelled ask got before a newer attempt followed.
+    Replaced(GrantId),
+    /// Nothing, since a newer ask or attempt has what the call has.
     Stale,
 }
 
@@ -56,7 +59,7 @@ pub(crate) enum Reported {
 
 impl Calls {
     /// Sorts an ask of the call's owner, and records it if it is the newest. `body` is what the id stands for.
-    pub(crate) fn ask(&mut self, id: AskId, queue: QueueKey, body: u64) -> Asked {
+    pub(crate) fn ask(&mut self, id: AskId, queue: QueueKey, body: u64, rules: Rules) -> Asked {
         let Some(admission) = self.admissions.get_mut(id.key) else {
             return Asked::Next;
         };
@@ -72,7 +75,12 @@ impl Calls {
                 return Asked::Stale;
             }
             let charged = reported || admission.grant().is_some();
-            admission.close_attempt(admission.attempt, charged);
+            let left = match admission.grant() {
+                Some(grant) if rules.heeds_overtaken_cancels() => Left::Grant(grant, admission.ask),
+                Some(_) | None if charged => Left::Charge,
+                Some(_) | None => Left::Nothing,
+            };
+            admission.close_attempt(admission.attempt, left);
             (admission.attempt, admission.ask) = (id.attempt, id.ask);
             return if charged { Asked::Rerun } else { Asked::Next };
         }
@@ -108,13 +116,19 @@ impl Calls {
         };
         let newest = admission.attempt == id.attempt;
         let is_overtaken = id.ask < admission.ask && !Bug::CancelHitsLaterGrant.is_planted();
-        if admission.closed_attempt(id.attempt).is_some() || (newest && is_overtaken) {
-            return Ok(Cancelled::Stale);
+        match admission.closed_attempt(id.attempt) {
+            // A higher number is of an ask that was stale, so its sender does not know what became of the grant.
+            Some(Left::Grant(grant, ask)) if ask == id.ask => {
+                return Ok(Cancelled::Replaced(grant));
+            }
+            Some(Left::Nothing | Left::Charge | Left::Grant(..)) => return Ok(Cancelled::Stale),
+            None if newest && is_overtaken => return Ok(Cancelled::Stale),
+            None => {}
         }
         if newest {
             admission.ask = id.ask;
         } else {
-            admission.close_attempt(id.attempt, false);
+            admission.close_attempt(id.attempt, Left::Nothing);
         }
         Ok(match admission.state {
             AdmissionState::Inactive => Cancelled::Inactive,
@@ -126,16 +140,29 @@ impl Calls {
         })
     }
 
+    /// Records that the grant of a closed attempt was refunded.
+    pub(crate) fn mark_refunded(&mut self, id: AskId) {
+        if let Some(admission) = self.admissions.get_mut(id.key) {
+            admission.close_attempt(id.attempt, Left::Nothing);
+        }
+    }
+
     /// Sorts a report. Another attempt than the newest is closed as charged.
     pub(crate) fn report(&mut self, id: AskId) -> Result<Reported, Refusal> {
         let Some(admission) = self.owned(id)? else {
             return Ok(Reported::Newest);
         };
-        if admission.closed_attempt(id.attempt) == Some(true) {
-            return Ok(Reported::Settled);
+        match admission.closed_attempt(id.attempt) {
+            Some(Left::Grant(..)) => {
+                // The call was sent, so a straggling cancel must not refund its grant.
+                admission.close_attempt(id.attempt, Left::Charge);
+                return Ok(Reported::Settled);
+            }
+            Some(Left::Charge) => return Ok(Reported::Settled),
+            Some(Left::Nothing) | None => {}
         }
         if admission.attempt != id.attempt {
-            admission.close_attempt(id.attempt, true);
+            admission.close_attempt(id.attempt, Left::Charge);
             return Ok(Reported::Other);
         }
         Ok(match admission.state {

@@ -402,7 +402,7 @@ impl Target {
         self.add_ticket(now, grant.admission, grant.queue, ticket);
     }
 
-    /// Gives up what an attempt has, unless a newer ask was seen.
+    /// Gives up what an attempt has, unless a newer ask of it was seen.
     pub(crate) fn cancel(
         &mut self,
         now: Time,
@@ -416,12 +416,17 @@ impl Target {
                 return Ok(CancelOutcome::PlaceDropped);
             }
             Cancelled::Grant(grant) => {
-                let is_used = self.grants.live(grant).and_then(Grant::last_step).is_some();
-                if !is_used && let Ok(mut grant) = self.grants.release(now, grant, id.owner) {
-                    self.refund(now, &mut grant, Ending::Over, journal);
+                if self.refund_unused(now, grant, id.owner, journal) {
                     self.deactivate(now, id.key);
                     return Ok(CancelOutcome::GrantRefunded);
                 }
+            }
+            Cancelled::Replaced(grant) => {
+                if self.refund_unused(now, grant, id.owner, journal) {
+                    self.calls.mark_refunded(id);
+                    return Ok(CancelOutcome::GrantRefunded);
+                }
+                return Ok(CancelOutcome::Stale);
             }
             Cancelled::Unknown => {
                 self.deactivate(now, id.key);
@@ -432,6 +437,25 @@ impl Target {
             Cancelled::Nothing => {}
         }
         Ok(CancelOutcome::Nothing)
+    }
+
+    /// Ends and refunds a live grant, unless one of its prepaid calls has started. True if it has done so.
+    fn refund_unused(
+        &mut self,
+        now: Time,
+        id: GrantId,
+        owner: Owner,
+        journal: Journal<'_>,
+    ) -> bool {
+        if self.grants.live(id).and_then(Grant::last_step).is_some() {
+            return false;
+        }
+        let Ok(mut grant) = self.grants.release(now, id, owner) else {
+            return false;
+        };
+        self.books.bookings.forget_replaced(id, &grant);
+        self.refund(now, &mut grant, Ending::Over, journal);
+        true
     }
 
     /// Extends the lifetime of a live grant and its slots, whose call may have been sent by now.

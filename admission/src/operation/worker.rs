@@ -388,7 +388,7 @@ pub struct AskName {
 pub enum CancelOutcome {
     /// The place in the queue was given up.
     PlaceDropped,
-    /// The grant was given up and its charge refunded.
+    /// The attempt's grant was given up and its charge refunded. A newer attempt keeps what it has.
     GrantRefunded,
     /// There was nothing to cancel. The attempt's asks up to this number are now stale; all of its asks, if
     /// another attempt of the admission is known.

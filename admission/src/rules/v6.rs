@@ -118,6 +118,12 @@ impl Rules {
         self.includes(Rules::V6)
     }
 
+    /// A cancel refunds its attempt's grant even if the call's next attempt has overtaken it. Before, that grant expired and was
+    /// billed, although nothing had been sent.
+    pub(crate) const fn heeds_overtaken_cancels(self) -> bool {
+        self.includes(Rules::V6)
+    }
+
     /// Every target has the shard's secret. Before, one from rules without accounts got it only with its next policy, and
     /// then no longer found the charges and terms that operators had entered until then.
     pub(crate) const fn gives_all_targets_the_secret(self) -> bool {

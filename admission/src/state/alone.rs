@@ -3,7 +3,7 @@
 use super::State;
 use super::resolve::Digester;
 use crate::types::time::Time;
-use crate::{DimensionName, GrantId, Operation, TargetName};
+use crate::{DimensionName, GrantId, Operation, TargetName, WorkerOperation};
 
 impl State {
     /// Counts a start against the limits, but to no tenant.
@@ -19,15 +19,17 @@ impl State {
         }
     }
 
-    /// The grant of the call that an ask or a cancel names.
+    /// The grant of the attempt that an ask or a cancel names.
     pub(crate) fn grant_of(&self, operation: &Operation) -> Option<GrantId> {
-        let key = Digester::new(self.secret())
-            .digests(operation.as_worker()?)
-            .admission;
-        self.targets
-            .get(operation.target()?)?
-            .calls()
-            .get(key)?
-            .grant()
+        let worker = operation.as_worker()?;
+        let attempt = match worker {
+            WorkerOperation::Admit(it) => it.attempt,
+            WorkerOperation::Cancel(it) | WorkerOperation::Unwake(it) => it.attempt,
+            WorkerOperation::Report(it) => it.attempt,
+            WorkerOperation::Release(_) | WorkerOperation::Extend(_) => return None,
+        };
+        let key = Digester::new(self.secret()).digests(worker).admission;
+        let calls = self.targets.get(operation.target()?)?.calls();
+        calls.get(key)?.grant_of(attempt)
     }
 }

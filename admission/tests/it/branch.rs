@@ -338,6 +338,37 @@ fn a_call_that_started_alone_is_reported_with_its_labels() {
 }
 
 #[test]
+fn alone_a_branch_reports_the_retry_that_has_overtaken_a_cancel() {
+    let (mut leader, mut branch) = connected(120 * SECOND);
+    leader.renew(50, &mut branch);
+    assert_eq!(branch.ask(at(56), &ask(2, 50)), Decider::Home);
+    assert!(branch.unanswered(at(56)).is_some());
+    let first = ask(3, 10);
+    let retry = Admit {
+        attempt: first.attempt + 1,
+        ..first.clone()
+    };
+    let [_, sent] = [&first, &retry].map(|admit| match branch.ask(at(61), admit) {
+        Decider::Alone(AdmitOutcome::Admitted(admitted)) => admitted.grant.unwrap(),
+        other => panic!("{other:?}"),
+    });
+    let cancel = weir_admission::AskName {
+        target: first.target,
+        tenant: first.tenant,
+        principal: first.principal,
+        admission_id: first.admission_id,
+        attempt: first.attempt,
+        ask: first.ask,
+    };
+    let cancel = Operation::Worker(WorkerOperation::Cancel(cancel.into()));
+    branch.settle_alone(at(61), &cancel).unwrap();
+
+    leader.renew(70, &mut branch);
+    let reported = Vec::from_iter(branch.reports(at(70)).iter().map(|it| it.0));
+    assert_eq!(reported, [sent]);
+}
+
+#[test]
 fn alone_a_branch_replaces_its_own_starts_and_reports_what_was_used_once() {
     let (mut leader, mut branch) = connected(120 * SECOND);
     branch.completed(at(0), 0, &leader.grant(&ask(1, 200)).unwrap().charged);

@@ -36,6 +36,8 @@ struct Join {
     /// The ungated calls that a later report can correct.
     running: BTreeMap<CallKey, usize>,
     by_key: BTreeMap<CallKey, usize>,
+    /// The calls that a later attempt has replaced in `by_key`, by their own attempts.
+    replaced: BTreeMap<(CallKey, u16), usize>,
     by_grant: BTreeMap<GrantId, usize>,
     /// The calls of each caller's last grant on an ask for several; 0 if that was an ordinary one.
     last_prepaid: BTreeMap<usize, u32>,
@@ -120,7 +122,7 @@ impl Join {
                 self.end(at, call, ending)
             }
             Event::Step(grant, started, ending) => self.step(at, grant, started, ending),
-            Event::Cancel(key) => self.cancel(at, key),
+            Event::Cancel(key, attempt) => self.cancel(at, key, attempt),
             Event::Report {
                 key,
                 ending,
@@ -138,8 +140,8 @@ impl Join {
                 age,
                 settles: false,
             } => {
-                if self.waiting(key).is_some() {
-                    self.cancel(at, key);
+                if let Some(call) = self.waiting(key) {
+                    self.leave(call, at, Leaving::Cancels);
                 }
                 if ending.billing.estimated.is_some_and(EstimateCause::is_open) {
                     self.running.insert(key, self.ungated.len());
@@ -269,7 +271,10 @@ impl Join {
             last_seen: at,
             silent_for: None,
         });
-        self.by_key.insert(ask.key, self.calls.len() - 1);
+        if let Some(earlier) = self.by_key.insert(ask.key, self.calls.len() - 1) {
+            let attempt = self.presences[earlier].attempt;
+            self.replaced.insert((ask.key, attempt), earlier);
+        }
         self.calls.len() - 1
     }
 
@@ -311,12 +316,20 @@ impl Join {
         }
     }
 
-    fn cancel(&mut self, at: Micros, key: CallKey) {
-        match self.waiting(key) {
+    fn cancel(&mut self, at: Micros, key: CallKey, attempt: u16) {
+        let is_newest = |call: &usize| self.presences[*call].attempt == attempt;
+        let (newest, replaced) = (
+            self.by_key.get(&key).copied(),
+            self.replaced.get(&(key, attempt)),
+        );
+        let replaced = replaced
+            .copied()
+            .filter(|_| !newest.as_ref().is_some_and(is_newest));
+        match self.waiting(key).filter(|_| replaced.is_none()) {
             Some(call) => self.leave(call, at, Leaving::Cancels),
             None => {
                 let ending = Ending::plain(CallOutcome::NotSent, Amounts::default());
-                self.end(at, self.by_key.get(&key).copied(), ending);
+                self.end(at, replaced.or(newest), ending);
             }
         }
     }

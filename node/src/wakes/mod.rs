@@ -107,9 +107,11 @@ fn ends_wait(waits: &AskName, ask: &AskName, outcome: &Outcome) -> bool {
             | Rejected::AccountsFull { .. }
             | Rejected::ModelsFull { .. },
         )))
-        | Outcome::Worker(WorkerOutcome::Cancel(
-            CancelOutcome::PlaceDropped | CancelOutcome::GrantRefunded,
-        )) => true,
+        | Outcome::Worker(WorkerOutcome::Cancel(CancelOutcome::PlaceDropped)) => true,
+        // The grant may be that of an earlier attempt.
+        Outcome::Worker(WorkerOutcome::Cancel(CancelOutcome::GrantRefunded)) => {
+            waits.attempt == ask.attempt
+        }
         Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(
             Rejected::IdConflict | Rejected::Stale,
         )))

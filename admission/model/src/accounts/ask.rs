@@ -144,7 +144,7 @@ impl Auditor {
         limits.any(|it| Some(&it.name) == name && it.kind == ScopedKind::Fixed)
     }
 
-    /// An attempt that asks again has not used its grant. Those of other attempts can only be released from now on.
+    /// An attempt that asks again has not used its grant. Those of other attempts can only be released or cancelled from now on.
     fn asks_again(&mut self, call: &CallName, attempt: u64) {
         if let Some(unused) = self.live_grant(call, attempt) {
             self.refund(unused);

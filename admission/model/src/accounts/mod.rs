@@ -332,8 +332,9 @@ impl Auditor {
                 return self.report(report, *told);
             }
             (WorkerOperation::Cancel(ask), WorkerOutcome::Cancel(CancelOutcome::GrantRefunded)) => {
-                let id =
-                    self.live_grant(&(ask.tenant.clone(), ask.admission_id.clone()), ask.attempt);
+                let attempt = (&(ask.tenant.clone(), ask.admission_id.clone()), ask.attempt);
+                let is_its = |it: &Grant| (&it.call, it.attempt) == attempt && it.expires.is_some();
+                let id = self.grants.iter().rfind(|it| is_its(it.1)).map(|it| *it.0);
                 self.refund(id.ok_or("no grant was left to cancel")?);
             }
             (WorkerOperation::Extend(extend), WorkerOutcome::Extend(Extended { expires_in })) => {

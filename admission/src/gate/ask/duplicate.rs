@@ -27,7 +27,10 @@ impl Target {
         ask: &Ask<'_>,
         journal: Journal<'_>,
     ) -> Recognised {
-        match self.calls.ask(ask.id, ask.member.queue, ask.body) {
+        match self
+            .calls
+            .ask(ask.id, ask.member.queue, ask.body, self.rules)
+        {
             Asked::Next => Recognised::Open,
             Asked::Rerun => {
                 if let Some(id) = self.calls.get(ask.id.key).and_then(|it| it.grant())

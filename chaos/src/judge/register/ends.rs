@@ -68,7 +68,10 @@ impl<'a> Register<'a> {
         if matches!(outcome, CancelOutcome::Nothing | CancelOutcome::Stale) {
             return Ok(());
         }
-        admission.place = None;
+        // A refunded grant may be that of an earlier attempt, while a newer one waits.
+        if outcome == CancelOutcome::PlaceDropped {
+            admission.place = None;
+        }
         let (attempt, charge) = self.attempt(&name.admission_id, name.attempt);
         let is_newest = name.ask >= attempt.ask;
         attempt.ask = name.ask;

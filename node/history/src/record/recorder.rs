@@ -204,9 +204,11 @@ impl Entry<'_> {
             (WorkerOperation::Admit(ask), WorkerOutcome::Admit(decided)) if !ask.dry_run => {
                 self.decision(ask, own, decided, terms);
             }
-            (WorkerOperation::Cancel(it), WorkerOutcome::Cancel(outcome))
-                if *outcome != CancelOutcome::Stale =>
-            {
+            // A wait has ended with its grant, and a refund may leave a newer attempt waiting.
+            (
+                WorkerOperation::Cancel(it),
+                WorkerOutcome::Cancel(CancelOutcome::PlaceDropped | CancelOutcome::Nothing),
+            ) => {
                 let call = (&it.target, &it.tenant, &it.principal, &*it.admission_id);
                 self.waiting.end(call, self.stamp);
             }

@@ -111,6 +111,7 @@ impl EventBuffer {
     pub(super) fn cancel(&mut self, ask: &AskName) {
         self.byte(CANCEL);
         self.bytes(key_of(&ask.tenant, &ask.admission_id).to_le_bytes());
+        self.bytes((ask.attempt as u16).to_le_bytes());
     }
 
     pub(super) fn report(&mut self, report: &Report, settles: bool) {
@@ -206,7 +207,7 @@ impl Reader<'_> {
             ASK => Event::Ask(self.ask()?),
             RELEASE => Event::Release(self.grant()?, self.ending()?),
             STEP => self.step()?,
-            CANCEL => Event::Cancel(self.key()?),
+            CANCEL => Event::Cancel(self.key()?, u16::from_le_bytes(self.bytes()?)),
             REPORT => Event::Report {
                 key: self.key()?,
                 caller: self.caller()?,

@@ -107,7 +107,8 @@ pub(crate) enum Event {
     Release(GrantId, Ending),
     /// A step of a prepaid grant on which this many calls have started. Its use includes the charge of those that run.
     Step(GrantId, u32, Ending),
-    Cancel(CallKey),
+    /// With the [attempt](Ask::attempt) that is given up.
+    Cancel(CallKey, u16),
     Report {
         key: CallKey,
         caller: Caller,

@@ -174,7 +174,7 @@ impl Fleet<'_> {
 
     /// Ends a call that was not sent, with a `last` message about it.
     fn give_up(&mut self, worker: usize, last: Option<fn(Box<AskName>) -> WorkerOperation>) {
-        let (_, ask) = self.current(worker);
+        let (call, ask) = self.current(worker);
         let name = AskName {
             target: ask.target,
             tenant: ask.tenant,
@@ -186,7 +186,14 @@ impl Fleet<'_> {
         if let Some(message) = last {
             self.tell(worker, 5 * MS, Operation::Worker(message(Box::new(name))));
         }
-        self.go_on(worker, SETBACK);
+        let calls = &self.scenario.workers[worker].calls;
+        let is_retried = calls[self.workers[worker].calls_begun % calls.len()].is_retry;
+        if is_retried && call.ending == Ending::Cancelled {
+            // Clients cancel in the background, so the next attempt gets there first.
+            self.plan(DUPLICATE_AFTER + MS, Task::Begin(worker));
+        } else {
+            self.go_on(worker, SETBACK);
+        }
     }
 
     /// Lets a worker send an operation about its call `after` some time.

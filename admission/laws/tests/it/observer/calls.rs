@@ -3,9 +3,8 @@
 use super::{Moment, Observer, Range};
 use crate::units::{MONEY, OUTPUT, PICO_PER_MICRO, SECOND, Tariff, Units, units_or};
 use weir_admission::{
-    Admit, AdmitOutcome, Admitted, Amounts, Billing, CallOutcome, CancelOutcome, Labels, Limit,
-    Micros, Outcome, Policy, PriorityName, Release, Report, TenantName, WorkerOperation,
-    WorkerOutcome,
+    Admit, AdmitOutcome, Admitted, Amounts, Billing, CallOutcome, Labels, Limit, Micros, Outcome,
+    Policy, PriorityName, Release, Report, TenantName, WorkerOperation, WorkerOutcome,
 };
 
 /// How long a grant lasts without a word from its caller.
@@ -165,12 +164,11 @@ impl Observer {
                 let charge = self.charges.get_mut(&self.grants[&extend.grant]);
                 charge.unwrap().last_heard = Some(self.now.time);
             }
-            (WorkerOperation::Cancel(name), Some(WorkerOutcome::Cancel(outcome))) => {
+            (WorkerOperation::Cancel(name), Some(_)) => {
                 let key = (name.admission_id.clone(), name.attempt);
                 self.waiting.remove(&key);
-                if *outcome == CancelOutcome::GrantRefunded {
-                    self.refund(&key);
-                }
+                // Workers cancel only what they have not sent. That must not be billed, whatever the answer says.
+                self.refund(&key);
             }
             (WorkerOperation::Unwake(name), _) => {
                 let waiter = (self.waiting).get_mut(&(name.admission_id.clone(), name.attempt));

@@ -123,7 +123,7 @@ pub(super) struct CancelArgs {
     #[arg(long)]
     pub(super) id: String,
     /// Its attempt number, as shown by `admit` or `explain --id`. Default: the latest one. If the caller asks again in
-    /// the meantime, nothing is cancelled.
+    /// the meantime, that ask stays.
     #[arg(long)]
     pub(super) attempt: Option<u64>,
     /// Number of its latest ask.
