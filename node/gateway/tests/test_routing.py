@@ -154,6 +154,21 @@ def test_a_call_without_output_goes_to_another_after_a_timeout(rig: Rig, setting
     eventually(lambda: rig.weir.grants("routed") == 0, "the call is released", PATIENCE_S, every=0.005)
 
 
+@pytest.mark.parametrize("steps", [0, 2])
+def test_a_silent_call_is_billed_once_although_the_cluster_is_slow_to_move_it(rig: Rig, steps: int) -> None:
+    config = tables(rig.mock) | {"limits": {"upstream_silence": "1s"}}
+    rig.gateway = rig.stack.enter_context(gateway(rig.directory / "hasty", rig.weir, config).running())
+    caller, sent = rig.hold(call("pair", "openai stream"), after_steps=steps)
+    rig.weir.freeze(1)
+    try:
+        eventually(lambda: sent.is_abandoned, "the silence is over", PATIENCE_S, every=0.005)
+    finally:
+        rig.weir.thaw(1)
+    assert (caller.answer().status, visited(rig)) == (200, ["main", "spare"])
+    rig.weir.expect_bill(rig.mock.exchange(1).reply.pico_usd, "routed", tenant=rig.tenant)
+    eventually(lambda: rig.weir.grants("routed") == 0, "the call is released", PATIENCE_S, every=0.005)
+
+
 def test_a_stream_is_not_held_back_until_its_callers_timeout(rig: Rig) -> None:
     began = time.monotonic()
     caller, sent = rig.hold(call("pair", "openai stream").plus({"x-stainless-read-timeout": "2"}), after_steps=2)

@@ -4,7 +4,7 @@ use super::Answer;
 use super::failover::{End, Outcome, Prospects};
 use crate::answer::{account_ids, filter_headers, without_account, without_secrets};
 use crate::config::{Api, Route};
-use crate::limits::{ERROR_BYTES_MAX, ERROR_WITHIN, FIRST_EVENT_WITHIN};
+use crate::limits::{ERROR_BYTES_MAX, ERROR_WITHIN, FIRST_EVENT_WITHIN, MOVE_WITHIN_MIN};
 use crate::refusal::{Cause, Refusal};
 use crate::relay::{Care, Content, Flight, Head, Job, Relay, Sending, Source, Start, Unanswered};
 use crate::request::Prepared;
@@ -17,7 +17,7 @@ use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use weir_client::provider::Verdict;
 use weir_client::provider::watched::{Running, Watched};
 use weir_client::{Guard, Handle};
@@ -86,15 +86,20 @@ impl Try<'_> {
             Ok(sent) => sent.map_err(Untried::Late)?,
             Err(other) => return Err(self.withdraw(sending.withdraw(), other)),
         };
+        let waited = flight.elapsed();
+        if matches!(sent, Err(Unanswered::Silent))
+            && let Some(other) = Box::pin(self.after_silence(&mut elsewhere)).await
+        {
+            return Err(self.withdraw(Some(running), other));
+        }
         // An ask for another upstream holds a place in the queue, so it ends as soon as it cannot help.
         let is_success = sent.as_ref().is_ok_and(|it| it.status().is_success());
         let elsewhere = (is_success && self.first_output_within.is_some()).then_some(elsewhere);
         let response = match sent {
             Ok(response) => response,
-            Err(why) => return Ok(self.unanswered(running, &why, flight.elapsed()).await),
+            Err(why) => return Ok(self.unanswered(running, &why, waited).await),
         };
-        (self.worker.shared.metrics)
-            .observe_upstream(&self.prepared.upstream.name, flight.elapsed());
+        (self.worker.shared.metrics).observe_upstream(&self.prepared.upstream.name, waited);
         let (head, mut body) = flight.watch(running, response);
         if !is_success {
             return Ok(self.refused(head, body).await);
@@ -138,7 +143,7 @@ impl Try<'_> {
     async fn succeeded(
         &self,
         (flight, head, body): (Flight, Head, Watched<Source>),
-        elsewhere: Option<impl Future<Output = Guard>>,
+        mut elsewhere: Option<impl Future<Output = Guard> + Unpin>,
     ) -> Result<Tried, Untried> {
         let (
             Head {
@@ -177,14 +182,28 @@ impl Try<'_> {
             let hold_max = prepared.is_stream.then(|| self.hold_max(timeout_left));
             let first = tokio::select! {
                 biased;
-                start = Box::pin(relay.start(hold_max, self.prospects.has_other)) => Ok(start),
-                Some(other) = OptionFuture::from(elsewhere) => Err(other),
+                start = Box::pin(relay.start(hold_max)) => Ok(start),
+                Some(other) = OptionFuture::from(elsewhere.as_mut()) => Err(other),
             };
             start = first.map_err(|other| self.withdraw(relay.withdraw(), other))?;
         }
+        let elsewhere = elsewhere.filter(|_| matches!(start, Start::Silent(_)));
         let (outcome, symptom) = match start {
             Start::Served => (Outcome::Served, None),
             Start::Broken => (End::Void.outcome(self.prospects), None),
+            Start::Silent(mut running) => {
+                if let Some(elsewhere) = elsewhere
+                    && let Some(other) = Box::pin(self.after_silence(elsewhere)).await
+                {
+                    self.release_unserved(*running);
+                    return Err(Untried::Withdrawn(other));
+                }
+                Flight::release(self.worker, &mut running);
+                match self.prospects.has_other {
+                    true => (End::Silent.outcome(self.prospects), None),
+                    false => (Outcome::Served, None),
+                }
+            }
             Start::Failed(error) => Box::pin(self.failed_early(*error)).await,
         };
         let is_served = outcome == Outcome::Served;
@@ -217,10 +236,22 @@ impl Try<'_> {
         self.prospects.has_other && self.prospects.is_repeatable
     }
 
-    /// The time without output after which the call looks for another upstream; `None` if it cannot leave. The last twentieth of
-    /// the silence is for that ask, so that the call leaves before it has to be billed.
+    /// The last part of the silence, in which the call already looks for another upstream.
+    fn head_start(&self) -> Duration {
+        self.silence / 20
+    }
+
+    /// The grant for `elsewhere`, if it comes within the rest of [`MOVE_WITHIN_MIN`]. The try is billed only if none does.
+    async fn after_silence(&self, elsewhere: impl Future<Output = Guard>) -> Option<Guard> {
+        let rest = MOVE_WITHIN_MIN.checked_sub(self.head_start());
+        let rest = rest.filter(|_| self.may_withdraw())?;
+        let granted = self.worker.closing.run_until_cancelled(elsewhere);
+        timeout(rest, granted).await.ok()?
+    }
+
+    /// The time without output after which the call looks for another upstream; `None` if it cannot leave.
     pub(super) fn patience(&self) -> Option<Duration> {
-        let before_silence = self.silence - self.silence / 20;
+        let before_silence = self.silence - self.head_start();
         let within = (self.first_output_within).map_or(before_silence, |it| it.min(before_silence));
         self.may_withdraw().then_some(within)
     }

@@ -27,6 +27,8 @@ pub(crate) enum Start {
     Served,
     /// It has ended or broken off before any output, and its call has been released.
     Broken,
+    /// It has been silent for too long before any output, and its call is yet to be released.
+    Silent(Box<Running>),
     Failed(Box<EarlyError>),
 }
 
@@ -50,8 +52,8 @@ enum Event {
 
 impl Relay {
     /// Reads ahead to the first output or error, and in a stream for no longer than `hold_max`. In any case, the relay still gives
-    /// all of the answer. `has_other` says that the call has an upstream that it has not tried.
-    pub(crate) async fn start(&mut self, hold_max: Option<Duration>, has_other: bool) -> Start {
+    /// all of the answer.
+    pub(crate) async fn start(&mut self, hold_max: Option<Duration>) -> Start {
         let (mut held, mut from, is_stream) = (Vec::<u8>::new(), 0_usize, hold_max.is_some());
         self.may_move = true;
         let read = async {
@@ -87,9 +89,10 @@ impl Relay {
                     later_event: event.map(<[u8]>::to_vec),
                 }))
             }
-            Err(reason) if reason == BROKE || has_other => Start::Broken,
+            Err(BROKE) => Start::Broken,
+            Err(_) => ended.map_or(Start::Broken, |it| Start::Silent(Box::new(it))),
             Ok(None) if self.is_void => Start::Broken,
-            Ok(None) | Err(_) => Start::Served,
+            Ok(None) => Start::Served,
         };
         (self.may_move, self.held) = (false, Bytes::from(held));
         start

@@ -71,7 +71,7 @@ pub(crate) struct Relay {
     broken: Option<&'static str>,
     /// True while a break would send the call to another upstream.
     may_move: bool,
-    /// The call of an answer that has ended with an error in that time. Its release depends on whose fault that is.
+    /// The call of an answer that has ended with an error or a silence in that time. Its release depends on what follows.
     ended: Option<Running>,
     /// True once an error has begun in the body, even if the call has been released since.
     has_error: bool,
@@ -255,6 +255,9 @@ impl Relay {
                 body.running().blame_upstream();
             } else if flight.is_routed {
                 body.running().broke_off();
+            }
+            if self.may_move && reason != BROKE {
+                self.ended.get_or_insert_with(|| body.running().take());
             }
             Flight::release(&flight.worker, body.running());
             shared.metrics.count_broken(Breaker::Upstream);
