@@ -241,12 +241,13 @@ impl Try<'_> {
         self.silence / 20
     }
 
-    /// The grant for `elsewhere`, if it comes within the rest of [`MOVE_WITHIN_MIN`]. The try is billed only if none does.
+    /// The grant for `elsewhere`, if it comes within the rest of [`MOVE_WITHIN_MIN`] and well before the caller's timeout.
+    /// The try is billed only if none does.
     async fn after_silence(&self, elsewhere: impl Future<Output = Guard>) -> Option<Guard> {
         let rest = MOVE_WITHIN_MIN.checked_sub(self.head_start());
         let rest = rest.filter(|_| self.may_withdraw())?;
         let granted = self.worker.closing.run_until_cancelled(elsewhere);
-        timeout(rest, granted).await.ok()?
+        timeout(rest.min(self.hold_max(None)), granted).await.ok()?
     }
 
     /// The time without output after which the call looks for another upstream; `None` if it cannot leave.
