@@ -59,7 +59,7 @@ impl ModelCall {
     }
 
     /// Makes all asks of an attempt stale.
-    fn close(&mut self, attempt: u64, charged: bool) {
+    pub(super) fn close(&mut self, attempt: u64, charged: bool) {
         self.closed.retain(|closed| closed.0 != attempt);
         self.replaced.retain(|replaced| replaced.0 != attempt);
         self.closed.push((attempt, charged));
@@ -258,7 +258,7 @@ impl Target {
             return Err(Refusal::NotOwner);
         }
         let outcome = if call.was_closed(cancel.attempt).is_some() {
-            let is_covered = |it: &&(u64, u32, _)| (it.0, it.1) == (cancel.attempt, cancel.ask);
+            let is_covered = |it: &&(u64, u32, _)| it.0 == cancel.attempt && it.1 <= cancel.ask;
             let replaced = call.replaced.iter().find(is_covered).map(|it| it.2);
             if replaced.is_some_and(|id| self.rules >= Rules::V6 && self.refund_unused(id)) {
                 let call = self.calls.get_mut(&name);

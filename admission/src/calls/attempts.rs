@@ -37,7 +37,7 @@ pub(crate) enum Cancelled {
     Grant(GrantId),
     /// The call has nothing that this cancel could take back.
     Nothing,
-    /// The grant, live or ended, that the cancelled ask got before a newer attempt followed.
+    /// The grant, live or ended, that a cancelled ask got before a newer attempt followed.
     Replaced(GrantId),
     /// Nothing, since a newer ask or attempt has what the call has.
     Stale,
@@ -71,7 +71,11 @@ impl Calls {
         }
         let reported = admission.state == AdmissionState::Reported;
         if admission.attempt != id.attempt {
-            if admission.closed_attempt(id.attempt).is_some() {
+            if let Some(left) = admission.closed_attempt(id.attempt) {
+                // Its sender never learns of the earlier grant, so its cancel does not show that grant to be unused.
+                if matches!(left, Left::Grant(_, ask) if ask < id.ask) {
+                    admission.close_attempt(id.attempt, Left::Charge);
+                }
                 return Asked::Stale;
             }
             let charged = reported || admission.grant().is_some();
@@ -117,8 +121,7 @@ impl Calls {
         let newest = admission.attempt == id.attempt;
         let is_overtaken = id.ask < admission.ask && !Bug::CancelHitsLaterGrant.is_planted();
         match admission.closed_attempt(id.attempt) {
-            // A higher number is of an ask that was stale, so its sender does not know what became of the grant.
-            Some(Left::Grant(grant, ask)) if ask == id.ask => {
+            Some(Left::Grant(grant, ask)) if ask <= id.ask => {
                 return Ok(Cancelled::Replaced(grant));
             }
             Some(Left::Nothing | Left::Charge | Left::Grant(..)) => return Ok(Cancelled::Stale),

@@ -393,7 +393,7 @@ pub enum CancelOutcome {
     /// There was nothing to cancel. The attempt's asks up to this number are now stale; all of its asks, if
     /// another attempt of the admission is known.
     Nothing,
-    /// A newer ask or attempt was seen.
+    /// A newer ask or attempt was seen, and nothing was left to give up.
     Stale,
 }
 

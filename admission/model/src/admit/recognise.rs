@@ -2,7 +2,7 @@
 
 use super::{Ask, body};
 use crate::{Charge, Grant, Has, QueueName, Record, Target};
-use weir_admission::{AdmitOutcome, Rejected};
+use weir_admission::{AdmitOutcome, Rejected, Rules};
 
 impl Target {
     /// The answer, if the admission's id, attempt and ask number determine it.
@@ -27,6 +27,10 @@ impl Target {
         }
         if call.attempt != attempt {
             if call.was_closed(attempt).is_some() {
+                let mut replaced = call.replaced.iter();
+                if self.rules >= Rules::V6 && replaced.any(|it| it.0 == attempt && it.1 < number) {
+                    call.close(attempt, true);
+                }
                 return stale();
             }
             // The earlier attempt may have used its grant. A place in the queue is inherited.

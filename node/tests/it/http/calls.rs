@@ -238,3 +238,18 @@ async fn what_was_held_up_on_its_way_does_not_touch_a_later_grant() {
         "applied"
     );
 }
+
+#[tokio::test]
+async fn a_cancel_refunds_its_attempt_after_the_next_one_has_been_admitted() {
+    let cluster = start_with_policy(1, HOURLY).await;
+    let node = Caller::of(&cluster, leader(&cluster));
+    let name = |attempt: &str| json!({"target": TARGET, "tenant": "acme", "id": "a", "attempt": attempt, "sequence": 1});
+    let ask = |attempt| with(call(json!({"cost": {"tokens": 400}})), name(attempt));
+    node.post("admit", &ask("given up")).await.ok();
+    let retry = node.post("admit", &ask("retry")).await.ok();
+
+    let cancelled = node.post("cancel", &name("given up")).await.ok();
+    assert_eq!(cancelled["status"], "grant_refunded");
+    assert_eq!(target(&cluster).await.grants, 1);
+    assert_eq!(node.release(&retry, json!({})).await["status"], "applied");
+}
