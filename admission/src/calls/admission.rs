@@ -1,5 +1,6 @@
 //! The record of one call.
 
+use crate::GrantId;
 use crate::collections::digest_map::{Epoch, Record};
 use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer, canonical};
 use crate::limits::CLOSED_ATTEMPTS_MAX;
@@ -7,7 +8,6 @@ use crate::queue::QueueKey;
 use crate::queue::ticket::Ticket;
 use crate::types::owner::Owner;
 use crate::types::time::Time;
-use crate::{GrantId, Rules};
 
 /// Keyed digest of a tenant and an admission id.
 pub(crate) type AdmissionKey = u128;
@@ -190,7 +190,7 @@ impl Canonical for Left {
         match u8::take(from)? {
             0 => Ok(Left::Nothing),
             1 => Ok(Left::Charge),
-            2 if from.format().includes(Rules::V6) => {
+            2 if from.format().heeds_overtaken_cancels() => {
                 Ok(Left::Grant(GrantId::take(from)?, u32::take(from)?))
             }
             2.. => Err(error),
