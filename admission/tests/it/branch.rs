@@ -340,10 +340,16 @@ fn a_call_that_started_alone_is_reported_with_its_labels() {
 #[test]
 fn alone_a_branch_reports_the_retry_that_has_overtaken_a_cancel() {
     let (mut leader, mut branch) = connected(120 * SECOND);
+    branch.completed(at(0), 0, &leader.grant(&ask(1, 200)).unwrap().charged);
     leader.renew(50, &mut branch);
-    assert_eq!(branch.ask(at(56), &ask(2, 50)), Decider::Home);
-    assert!(branch.unanswered(at(56)).is_some());
-    let first = ask(3, 10);
+    // The branch goes on alone with what it has used in the last minute, and has room once that no longer counts.
+    let first = Admit {
+        deadline: Some(0),
+        ..ask(2, 50)
+    };
+    let early = branch.ask(at(57), &first);
+    assert!(matches!(early, Decider::Alone(AdmitOutcome::Rejected(_))));
+    let first = Admit { ask: 2, ..first };
     let retry = Admit {
         attempt: first.attempt + 1,
         ..first.clone()
