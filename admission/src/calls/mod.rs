@@ -14,7 +14,7 @@
 //!
 //! - Asks within an attempt only rise, and a closed attempt stays closed for as long as it is remembered.
 //! - A new attempt leaves the charge of the old one in place, because that one may have been sent. The old one's cancel
-//!   takes it back, whichever of the two arrives first.
+//!   still refunds its grant, unless a report or a further ask of that attempt has come in between.
 //! - Exactly the waiting calls are in the schedule of `due.rs`, by when the sweep has to look at them.
 //! - A record outlives its call for longer than a client retries. It goes sooner only when the target remembers too
 //!   many ids, and never while its call waits.

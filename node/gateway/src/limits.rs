@@ -96,7 +96,8 @@ pub const ERROR_BYTES_MAX: usize = 1 << 20;
 pub const ERROR_WITHIN: Duration = Duration::from_secs(10);
 /// How long the head of a stream is held back to see whether an error comes before any output. Load balancers bear 60 s of silence.
 pub const FIRST_EVENT_WITHIN: Duration = Duration::from_secs(10);
-/// The least time for which a silent call's ask for another upstream lasts before its try is billed: an election, or a slow commit.
+/// The least time for which a silent call's ask for another upstream lasts before its try is billed, if its caller waits that long.
+/// It covers an election, or a slow commit.
 pub const MOVE_WITHIN_MIN: Duration = Duration::from_secs(5);
 /// An `upstream_silence` up to this also bounds the time until a stream's first output. A load balancer would not wait longer.
 pub const SILENCE_BEFORE_OUTPUT_MAX: Duration = Duration::from_secs(50);
